@@ -52,7 +52,7 @@ AUDIT_DETAILS = {
     "destination.remove": "Destination ID | Old and new name",
     "destination.tested": "Destination ID | `ok`, `status`, `category`, `duration_us`",
     "endpoint.described endpoint.secret_revealed": "Destination ID |",
-    "endpoint.example endpoint.recover endpoint.resend": "Destination ID | The delivery, or the recovered counts",
+    "endpoint.example endpoint.recover endpoint.resend endpoint.resume": "Destination ID | The delivery, or the counts",
     "endpoint.template": "`endpoints` | The template, without its event catalog",
     "event.payload_erased": "Event ID |",
     "event_type.schema": "Event type | The schema",

@@ -243,7 +243,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
 
         return Destinations(self.ledger, self.address_policy, self.signing)
 
-    def endpoints(self, tenant: str) -> Endpoints:
+    def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
         from redrive.endpoints.base import EndpointsConfig
         from redrive.endpoints.service import Endpoints

@@ -144,6 +144,7 @@ def transcript(saas, endpoints, tenant, actor):
     call("disable", endpoint)
     call("send_example", endpoint)
     call("enable", endpoint)
+    call("resume", endpoint)
     call("portal_link", "/portal", user="bob", expires_in=60)
     call("event_types")
     call("remove", endpoint)

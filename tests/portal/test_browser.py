@@ -106,11 +106,11 @@ def test_customer_registers_an_endpoint_fixes_it_recovers_and_rotates(chromium, 
         press(page, "Edit endpoint", "link")
         page.get_by_label("Endpoint URL").fill(shop.hooks.url("/fixed"))
         press(page, "Save changes")
-        press(page, "Recover missed events", "link")
+        press(page, "Resend by period", "link")
         page.get_by_label("A specific time").check()
         zone = "Asia/Tokyo" if scripts else "UTC"
         page.get_by_label(f"Since {zone}").fill(time_in(zone))
-        press(page, "Recover events")
+        press(page, "Resend events")
         work(shop, 1)
         if not scripts:
             page.reload()
@@ -198,3 +198,29 @@ def test_two_tabs_keep_working_in_their_own_accounts(chromium, shop, mode):
         assert zenith_tab.go_back().status == 403
         press(acme_tab, "Endpoints", "link")
         expect(acme_tab.locator("header .account strong")).to_have_text("acme")
+
+
+@pytest.mark.full
+def test_customer_finds_the_blocking_event_and_resumes(chromium, shop):
+    endpoint = shop.acme.create(shop.hooks.url("/old"))
+    delivery_ids = [shop.publish(sequence="a", on_dead="block").deliveries[0] for _ in range(3)]
+    shop.hooks.answers["/old"] = 410
+    work(shop)
+    shop.clock.advance(1)
+    shop.acme.update(endpoint, url=shop.hooks.url("/new"))
+    with open_portal(chromium, shop) as page:
+        press(page, shop.hooks.url("/new"), "link")
+        check(page, "endpoint-gone")
+        shop.acme.enable(endpoint)
+        work(shop)
+        page.reload()
+        expect(page.locator(".badge")).to_have_text(["Blocked", "Blocked", "Blocked", "Failed"])
+        check(page, "endpoint-blocked")
+        press(page, delivery_ids[0], "link")
+        check(page, "delivery-blocking")
+        page.goto(f"{MOUNT}/deliveries/{delivery_ids[1]}")
+        check(page, "delivery-blocked")
+        press(page, "Resume")
+        work(shop, 1)
+        expect(page.locator(".badge")).to_have_text(["Active", *["Succeeded"] * 3])
+    assert shop.received("/new") == delivery_ids

@@ -54,9 +54,9 @@ def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
     copy = visitor.post(f"/deliveries/{headers['webhook-id']}/resend").url.path.rpartition("/")[2]
     assert "1042" not in text_of(visitor.post(f"/deliveries/{copy}/erase").text)
     assert (shop.acme.delivery(copy).status, shop.acme.payload(copy)) == ("cancelled", None)
-    assert f"{path}/enable" in visitor.post(f"{path}/disable").text
+    assert f"{path}/resume" in visitor.post(f"{path}/disable").text
     assert errors(visitor.post(f"{path}/example")).keys() == {None}
-    visitor.post(f"{path}/enable")
+    visitor.post(f"{path}/resume")
     assert shop.acme.get(endpoint).status == "active"
     assert (visitor.post(f"{path}/remove").url.path, shop.acme.list()) == (f"{MOUNT}/", [])
 

@@ -108,6 +108,7 @@ class Tenants:
             "recover": endpoint(since="1h"),
             "disable": endpoint(),
             "enable": endpoint(),
+            "resume": endpoint(),
             "erase_payload": [{"event_id": target.event}, {"event_id": target.event_key}],
             "remove": endpoint(),
         }

@@ -26,6 +26,7 @@ FORMS = {
     f"{DELIVERY}/erase": {},
     f"{ENDPOINT}/disable": {},
     f"{ENDPOINT}/enable": {},
+    f"{ENDPOINT}/resume": {},
     f"{ENDPOINT}/remove": {},
 }
 """Valid fields for each route, in an order in which all succeed. None means that the route has no form."""

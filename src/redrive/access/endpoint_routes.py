@@ -16,6 +16,7 @@ ENDPOINT_ROUTES: Final[Mapping[str, RouteDeclaration]] = {
     "update": RouteDeclaration("PATCH", _ENDPOINT, "update_endpoint"),
     "disable": post(f"{_ENDPOINT}/disable", "disable_endpoint"),
     "enable": post(f"{_ENDPOINT}/enable", "enable_endpoint"),
+    "resume": post(f"{_ENDPOINT}/resume", "resume_endpoint"),
     "remove": post(f"{_ENDPOINT}/remove", "remove_endpoint", wrapper="EndpointRemoval.removed"),
     "reveal_secret": post(f"{_ENDPOINT}/reveal-secret", "reveal_endpoint_secret", wrapper="EndpointSecret.secret"),
     "rotate_secret": post(f"{_ENDPOINT}/rotate-secret", "rotate_endpoint_secret"),

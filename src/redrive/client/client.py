@@ -20,7 +20,8 @@ from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
-from redrive.domain.values import duration_us
+from redrive.domain.text_values import with_text_values
+from redrive.domain.values import duration_us, tenant_name
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
 
@@ -80,7 +81,7 @@ class Client:
         payload: Any,
         *,
         event_id: Key | Unique,
-        tenant: str = "default",
+        tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
@@ -117,7 +118,7 @@ class Client:
             event_type,
             payload,
             event_id,
-            tenant,
+            tenant_name(tenant),
             scope,
             content_type,
             occurred_at,
@@ -282,7 +283,7 @@ class Client:
 
         return RemoteDestinations(self._http)
 
-    def endpoints(self, tenant: str | None = None) -> RemoteEndpoints:
+    def endpoints(self, tenant: str | int | None = None) -> RemoteEndpoints:
         """Return the API for one tenant's webhook endpoints. ``tenant`` defaults to the token's only tenant."""
         from redrive.client.endpoints import RemoteEndpoints
 
@@ -405,7 +406,7 @@ class RemoteClock:
 
 
 def _encode_event(event: Event) -> dict[str, Any]:
-    payload_fields: dict[str, Any] = {"payload": event.payload}
+    payload_fields: dict[str, Any] = {"payload": with_text_values(event.payload)}
     if isinstance(event.payload, str | bytes | bytearray | memoryview):
         body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)
         payload_fields = {"payload_base64": base64.b64encode(body).decode()}

@@ -14,7 +14,7 @@ from redrive.client.http import Http
 from redrive.client.records import decode
 from redrive.domain.identity import is_id
 from redrive.domain.key_json import write_key
-from redrive.domain.values import check_label, duration_us, long_duration_us
+from redrive.domain.values import check_label, duration_us, long_duration_us, tenant_name
 from redrive.endpoints.records import Endpoint
 from redrive.endpoints.service import Endpoints
 from redrive.webhooks.secrets import SecretUnavailable
@@ -81,9 +81,9 @@ class RemoteEndpoints:
     lost. :class:`~redrive.errors.RateLimited` is raised at once, with its ``retry_after_s``.
     """
 
-    def __init__(self, http: Http, tenant: str | None) -> None:
+    def __init__(self, http: Http, tenant: str | int | None) -> None:
         self._http = http.raising(SecretUnavailable)
-        self.tenant = None if tenant is None else check_label(tenant, "tenant")
+        self.tenant = None if tenant is None else check_label(tenant_name(tenant), "tenant")
         """The tenant, or None for the token's only tenant."""
 
     create = _remote(Endpoints.create)
@@ -92,6 +92,7 @@ class RemoteEndpoints:
     update = _remote(Endpoints.update)
     disable = _remote(Endpoints.disable)
     enable = _remote(Endpoints.enable)
+    resume = _remote(Endpoints.resume)
     remove = _remote(Endpoints.remove)
     reveal_secret = _remote(Endpoints.reveal_secret)
     rotate_secret = _remote(Endpoints.rotate_secret)

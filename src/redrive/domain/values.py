@@ -10,6 +10,7 @@ import math
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
+from typing import cast
 
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS, Microseconds
 from redrive.errors import InvalidInput
@@ -48,6 +49,11 @@ def check_label(value: object, param: str, *, max_length: int = MAX_NAME) -> str
     if value != value.strip():
         raise InvalidInput(f"{param} begins or ends with white space", param=param)
     return str(value)
+
+
+def tenant_name(tenant: str | int) -> str:
+    """Return an integer tenant as its decimal text. Other values are returned unchanged, for validation."""
+    return str(tenant) if type(tenant) is int else cast("str", tenant)
 
 
 def check_reason(value: object, param: str = "reason") -> str:

@@ -7,7 +7,7 @@ from typing import NamedTuple, TypeVar
 
 from redrive.access import lookup
 from redrive.domain.actor import Role, role_of
-from redrive.domain.values import check_label
+from redrive.domain.values import check_label, tenant_name
 from redrive.endpoints.store import spend_quota
 from redrive.ledger.base import Ledger, PublishRequest
 from redrive.ledger.tx import Tx
@@ -33,8 +33,8 @@ class EndpointsConfig(NamedTuple):
 class TenantService:
     """A service that is confined to one tenant."""
 
-    def __init__(self, read_config: Callable[[], EndpointsConfig], tenant: str) -> None:
-        self.tenant = check_label(tenant, "tenant")
+    def __init__(self, read_config: Callable[[], EndpointsConfig], tenant: str | int) -> None:
+        self.tenant = check_label(tenant_name(tenant), "tenant")
         self._read_config = read_config
         self._ledger = self._config.ledger
 

@@ -6,20 +6,24 @@ from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.endpoints.missed_events import find_missed
+from redrive.endpoints.store import StoredEndpoint
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.survey import survey_health
 from redrive.ledger.records import Count, Record
 from redrive.ledger.tx import Tx
 
 _MAX_BLOCKERS: Final = 10
+_MAX_MISSED: Final = 100
 _MESSAGES: Final = {
-    BlockerCode.SEQUENCE_STOPPED: "An event has failed, and later events must follow it. Resend the failed event.",
-    BlockerCode.DISABLED: "The endpoint is disabled. Events are sent when it is enabled.",
+    BlockerCode.SEQUENCE_STOPPED: "An event has failed, and later events must follow it. Resume to send them in order.",
+    BlockerCode.DISABLED: "The endpoint is disabled. Events are sent when you resume it.",
     BlockerCode.BREAKER_OPEN: "Many requests have failed, so only occasional ones are sent until one succeeds.",
     BlockerCode.THROTTLED: "Your server is limiting the request rate. Sending continues at the time that it requested.",
-    BlockerCode.FAILING: "Requests keep failing. Fix your server or its URL, then recover the missed events.",
+    BlockerCode.FAILING: "Requests keep failing. Fix your server or its URL, then resume the endpoint.",
 }
 """The causes that the customer can act on. The others are the application's own business."""
+_MISSED: Final = "Failed events are not sent again automatically, so your data may be out of date. Resume to send them."
 _DELAYED: Final = "There is a delay on our side. You do not need to do anything."
 
 
@@ -28,7 +32,7 @@ class EndpointBlocker(Record):
     """A reason that an endpoint's events are not being delivered."""
 
     code: str
-    """``sequence_stopped``, ``disabled``, ``breaker_open``, ``throttled``, ``failing`` or ``delayed``."""
+    """``sequence_stopped``, ``disabled``, ``breaker_open``, ``throttled``, ``failing``, ``missed`` or ``delayed``."""
     message: str
     """The cause and its remedy, as sentences for the customer."""
     waiting: Count
@@ -37,9 +41,10 @@ class EndpointBlocker(Record):
     """The failed delivery that stops a sequence."""
 
 
-def find_blockers(tx: Tx, now: int, tenant: str, endpoint_id: str) -> list[EndpointBlocker]:
+def find_blockers(tx: Tx, now: int, endpoint: StoredEndpoint) -> list[EndpointBlocker]:
     """Return an endpoint's blockers, most severe first. Causes within the application appear once, as ``delayed``."""
-    report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint_id), limit=_MAX_BLOCKERS)
+    tenant = endpoint.row.tenant
+    report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint.id), limit=_MAX_BLOCKERS)
     blockers: list[EndpointBlocker] = []
     for blocker in report.blockers:
         awaits_replay = blocker.code is BlockerCode.SEQUENCE_STOPPED and blocker.delivery is None
@@ -51,4 +56,9 @@ def find_blockers(tx: Tx, now: int, tenant: str, endpoint_id: str) -> list[Endpo
             continue
         head = blocker.delivery if blocker.code is BlockerCode.SEQUENCE_STOPPED else None
         blockers.append(EndpointBlocker(code=code, message=message, waiting=blocker.waiting, delivery_id=head))
+    if not blockers and endpoint.row.enabled and endpoint.first_failure_at is None:
+        missed = find_missed(tx, endpoint, _MAX_MISSED)
+        if missed.resumable:
+            count = Count(len(missed.resumable), more=missed.is_partial)
+            blockers.append(EndpointBlocker(code="missed", message=_MISSED, waiting=count, delivery_id=None))
     return blockers

@@ -32,7 +32,14 @@ from redrive.endpoints.records import (
     EventPayload,
     RecoveryResult,
 )
-from redrive.endpoints.store import StoredEndpoint, delivery_records, find_delivery, find_endpoint, spend_quota
+from redrive.endpoints.store import (
+    StoredEndpoint,
+    delivery_records,
+    find_delivery,
+    find_endpoint,
+    spend_quota,
+    url_changed_at,
+)
 from redrive.errors import InvalidInput, NotFound, RateLimited
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
@@ -108,7 +115,7 @@ class EndpointDeliveries(TenantService):
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> list[EndpointBlocker]:
-            return find_blockers(tx, ledger_now(tx, estimate), self.tenant, find_endpoint(tx, self.tenant, endpoint).id)
+            return find_blockers(tx, ledger_now(tx, estimate), find_endpoint(tx, self.tenant, endpoint))
 
         return self._read(actor, query)
 
@@ -120,8 +127,13 @@ class EndpointDeliveries(TenantService):
     @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
         """Return a delivery's attempts, oldest first."""
-        views = self._read(actor, lambda tx: timeline.load_attempts(tx, find_delivery(tx, self.tenant, delivery_id)[0]))
-        return [EndpointAttempt.of(number, view) for number, view in enumerate(views, 1)]
+
+        def query(tx: Tx) -> list[EndpointAttempt]:
+            seq, _, stored = find_delivery(tx, self.tenant, delivery_id)
+            views, changed_at = timeline.load_attempts(tx, seq), url_changed_at(tx, stored.id)
+            return [EndpointAttempt.of(number, view, changed_at) for number, view in enumerate(views, 1)]
+
+        return self._read(actor, query)
 
     @operation(Role.OPERATOR, "view payloads", BY_TENANT, customers=True)
     def payload(self, delivery_id: str, *, actor: str = "library") -> EventPayload | None:
@@ -214,7 +226,8 @@ class EndpointDeliveries(TenantService):
         """Send the events that an endpoint has missed: its failed deliveries, and those that await a retry.
 
         They keep their IDs, and become due oldest first at the template's ``recover_pace``. Deliveries that have
-        succeeded or are already scheduled are left alone, so the call is idempotent.
+        succeeded or are already scheduled are left alone, so the call is idempotent. Unlike ``resume``, this also
+        sends an event after later ones of its sequence.
 
         Args:
             endpoint: The endpoint or its ID.

@@ -62,9 +62,9 @@ class Endpoint(Record):
     signatures: tuple[str, ...]
     """Names of the signature formats."""
     status: str
-    """``active``, ``failing`` (it has failed since its last success) or ``disabled``."""
+    """``active``, ``failing`` (it has failed since its last success, or is blocked) or ``disabled``."""
     first_failure_at: int | None
-    """Time of the first failure since the last success."""
+    """Time of the first failure since the last success or, without one, at which ``blocked_by`` failed."""
     disabled_reason: str | None
     """``manual``, ``failing``, ``gone`` (it responded with 410) or ``staff``, which a customer cannot reverse."""
     disabled_at: int | None
@@ -75,6 +75,8 @@ class Endpoint(Record):
     created_at: int
     secret: str | None = field(default=None, repr=False, compare=False)
     """The signing secret, in the results of ``create`` and ``rotate_secret`` only."""
+    blocked_by: str | None = None
+    """ID of the oldest failed delivery that stops a sequence of an enabled endpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,9 +98,11 @@ class EndpointDelivery(Record):
     next_attempt_at: int | None
     """Time of the next attempt. None if the delivery has finished, is being sent, or is on hold."""
     created_at: int
+    blocked_by: str | None = None
+    """ID of the failed delivery that must be sent before this pending one."""
 
     @classmethod
-    def of(cls, view: DeliveryView, blocked_until: int = 0) -> EndpointDelivery:
+    def of(cls, view: DeliveryView, blocked_until: int = 0, blocked_by: str | None = None) -> EndpointDelivery:
         """Build the record from the ledger's. The endpoint gets no request before ``blocked_until``."""
         status = _STATUS_BY_STATE[view.disposition]
         has_failed = status == "failed" or (status != "succeeded" and view.last_category not in _NOT_ERRORS)
@@ -114,6 +118,7 @@ class EndpointDelivery(Record):
             error=_ERRORS.get(view.last_category or "", _NOT_SENT) if has_failed else None,
             next_attempt_at=max(view.available_at, blocked_until) if is_scheduled else None,
             created_at=view.first_queued_at,
+            blocked_by=blocked_by,
         )
 
 
@@ -140,13 +145,24 @@ class EndpointAttempt(Record):
     """The redacted start of a failed response's body."""
     started_at: int
     duration_us: int
+    used_previous_url: bool = False
+    """Whether the endpoint's URL has changed since the request."""
 
     @classmethod
-    def of(cls, number: int, view: AttemptView) -> EndpointAttempt:
+    def of(cls, number: int, view: AttemptView, url_changed_at: int = 0) -> EndpointAttempt:
         """Build the record from the ledger's."""
         succeeded = view.outcome in SUCCESS
         error = None if succeeded else _ERRORS.get(view.category, _NOT_SENT)
-        return cls(number, succeeded, view.status, error, view.excerpt, view.started_at, view.duration_us)
+        return cls(
+            number=number,
+            succeeded=succeeded,
+            http_status=view.status,
+            error=error,
+            response=view.excerpt,
+            started_at=view.started_at,
+            duration_us=view.duration_us,
+            used_previous_url=view.started_at < url_changed_at,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,3 +184,15 @@ class RecoveryResult(Record):
     """Number of failed deliveries that will be sent again."""
     more: bool
     """Whether further deliveries remain. Call ``recover`` again to schedule them after these."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResumeResult(Record):
+    """The deliveries that ``resume`` has scheduled."""
+
+    replayed: int
+    """Number of failed deliveries that will be sent again."""
+    rescheduled: int
+    """Number of pending deliveries that were scheduled with them."""
+    superseded: int
+    """Number of failed deliveries that were left out, because a later event of their sequence has been delivered."""

@@ -12,15 +12,16 @@ from functools import cache, partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition, HoldReason
-from redrive.domain.event_filter import matches_any
 from redrive.domain.identity import to_text
+from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.endpoints.records import RecoveryResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle import event_copies
+from redrive.ledger.lifecycle import event_copies, reservations
 from redrive.ledger.lifecycle.dead_letters import requeue
+from redrive.ledger.lifecycle.eligibility import skip_reasons
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.queries import timeline
@@ -32,16 +33,14 @@ from redrive.ledger.tables.redrives import dead_letter_states
 from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
-from redrive.recovery.plans import find_skip_reason
 from redrive.webhooks.removal import cancel_deliveries
 
 MAX_RECOVERED: Final = 10_000
 """Maximum number of deliveries that one call of ``recover`` schedules."""
 _BATCH_SIZE: Final = 500
+_RESERVE_SIZE: Final = 2000
 _RESENT: Final = "resent through the endpoints API"
 _RECOVERED: Final = "recovered through the endpoints API"
-_OWN_EVENTS: Final = "redrive."
-"""Type prefix of redrive's own events, which endpoints never get."""
 _END_OF_TIME: Final = 2**63 - 1
 
 
@@ -59,8 +58,8 @@ class DeliveryState(NamedTuple):
 
     @property
     def is_scheduled(self) -> bool:
-        """Whether it is waiting for an attempt, and not held."""
-        return self.disposition == Disposition.WAITING and self.hold == HoldReason.NONE
+        """Whether it is waiting for an attempt or its turn, and not held."""
+        return self.disposition == Disposition.WAITING and self.hold in (HoldReason.NONE, HoldReason.BLOCKED)
 
 
 class RecoveryCandidate(NamedTuple):
@@ -75,32 +74,58 @@ class RecoveryCandidate(NamedTuple):
 def check_enabled(endpoint: StoredEndpoint) -> None:
     """Raise :class:`Conflict` if an endpoint is disabled."""
     if not endpoint.row.enabled:
-        raise Conflict("the endpoint is disabled; enable it first", param="endpoint")
+        raise Conflict("the endpoint is disabled; resume it first", param="endpoint")
 
 
 def check_subscribed(endpoint: StoredEndpoint, event_type: str) -> None:
     """Raise :class:`Conflict` unless an endpoint subscribes to the event type."""
-    if not _is_subscribed(endpoint, event_type):
+    if not endpoint.subscribes_to(event_type):
         raise Conflict(f"the endpoint does not subscribe to {event_type}", param="event_type")
 
 
-def _is_subscribed(endpoint: StoredEndpoint, event_type: str) -> bool:
-    return not event_type.startswith(_OWN_EVENTS) and matches_any(endpoint.settings.filters(), event_type)
-
-
-def _read_states(tx: Tx, seqs: Iterable[int]) -> list[DeliveryState]:
+def read_states(tx: Tx, seqs: Iterable[int]) -> list[DeliveryState]:
+    """Read deliveries in seq order."""
     return [DeliveryState._make(row) for row in tx.rows(sql("endpoint_delivery_states"), (int_array(tx, seqs),))]
 
 
-def _lock_states(tx: Tx, seqs: Collection[int]) -> list[DeliveryState]:
+def lock_states(tx: Tx, seqs: Collection[int]) -> list[DeliveryState]:
     """Lock deliveries in seq order, and then read them. Those that ledger retention has deleted are omitted."""
     prefer_index_scans(tx)
     tx.rows(sql("endpoint_lock_deliveries"), (int_array(tx, seqs),))
-    return _read_states(tx, seqs)
+    return read_states(tx, seqs)
 
 
 def _open_dead_letters(states: Iterable[DeliveryState]) -> list[int]:
     return [state.open_dead_letter for state in states if state.open_dead_letter is not None]
+
+
+def reserve_positions(ledger: Ledger, seqs: Sequence[int]) -> None:
+    """Keep newer events behind failed ones that take several transactions to requeue, even if the caller crashes."""
+
+    def reserve(tx: Tx, now: int, batch: Sequence[int]) -> None:
+        reservations.reserve(tx, now, _open_dead_letters(lock_states(tx, batch)))
+
+    for first in range(0, len(seqs), _RESERVE_SIZE):
+        ledger.transact_sync(partial(reserve, batch=seqs[first : first + _RESERVE_SIZE]), "operator")
+
+
+def requeue_failed(tx: Tx, now: int, seqs: Collection[int]) -> set[int]:
+    """Lock deliveries, requeue the failed ones that may be sent again, and return their seqs."""
+    statuses = dead_letter_states(tx, _open_dead_letters(lock_states(tx, seqs)))
+    skipped = skip_reasons(tx, now, statuses)
+    dead_letters = [status for status in statuses if status.seq not in skipped]
+    requeue(tx, now, dead_letters, DEFAULT_REPLAY_ATTEMPTS, None)
+    if skipped:
+        reservations.release(tx, [status.letter for status in statuses if status.seq in skipped])
+    return {status.seq for status in dead_letters}
+
+
+def paced_batches(seqs: Sequence[int], first_at: int, interval_ns: int, size: int) -> Iterator[dict[int, int]]:
+    """Yield at least one batch of deliveries, each with a due time ``interval_ns`` after the previous one's."""
+    for first in range(0, len(seqs) or 1, size):
+        yield {
+            seq: first_at + index * interval_ns // 1000 for index, seq in enumerate(seqs[first : first + size], first)
+        }
 
 
 def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
@@ -111,7 +136,7 @@ def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
 def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> DeliveryView:
     """Send a delivery again, whatever its state. Return it, or its copy if it had already succeeded."""
     check_enabled(endpoint)
-    states = _lock_states(tx, [seq])
+    states = lock_states(tx, [seq])
     view = timeline.load_delivery(tx, seq)
     check_subscribed(endpoint, view.event_type or "")
     original = ResendItem(view.event_id or "", endpoint.id, view.id)
@@ -154,7 +179,7 @@ def recover(
     with its audit entry. If the call is interrupted, repeat it to schedule the rest.
     """
     called_at = ledger.estimate()
-    is_subscribed = cache(partial(_is_subscribed, endpoint))
+    is_subscribed = cache(endpoint.subscribes_to)
 
     def select(tx: Tx) -> tuple[list[int], int]:
         """Return the oldest deliveries to recover, with one extra if there are more, and the first free due time."""
@@ -170,15 +195,13 @@ def recover(
 
     def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
         check_enabled(find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True))
-        statuses = dead_letter_states(tx, _open_dead_letters(_lock_states(tx, slots)))
-        dead_letters = [status for status in statuses if find_skip_reason(status) is None]
-        requeue(tx, now, dead_letters, DEFAULT_REPLAY_ATTEMPTS, None)
-        replayed = {status.seq for status in dead_letters}
+        replayed = requeue_failed(tx, now, slots)
         due_times = {
             state.seq: due_at
-            for state in _read_states(tx, slots)
+            for state in read_states(tx, slots)
             if state.is_scheduled
-            and (due_at := max(now, slots[state.seq])) < (state.deadline_at if state.seq in replayed else state.due_at)
+            and (due_at := max(now, slots[state.seq]))
+            < (state.deadline_at % BLOCKED_OFFSET_US if state.seq in replayed else state.due_at)
         }
         reschedule(tx, now, due_times, actor=actor, reason=_RECOVERED)
         allow_attempt_now(tx, now, endpoint)
@@ -187,11 +210,10 @@ def recover(
         return counts["retried"], counts["replayed"]
 
     selected, first_at = ledger.read_sync(select)
-    slots = [(seq, first_at + index * interval_ns // 1000) for index, seq in enumerate(selected[:MAX_RECOVERED])]
-    counts = [
-        ledger.transact_sync(partial(schedule, slots=dict(slots[first : first + _BATCH_SIZE])), "operator")
-        for first in range(0, len(slots) or 1, _BATCH_SIZE)
-    ]
+    if len(selected) > _BATCH_SIZE:
+        reserve_positions(ledger, selected[:MAX_RECOVERED])
+    batches = paced_batches(selected[:MAX_RECOVERED], first_at, interval_ns, _BATCH_SIZE)
+    counts = [ledger.transact_sync(partial(schedule, slots=slots), "operator") for slots in batches]
     retried, replayed = map(sum, zip(*counts, strict=True))
     return RecoveryResult(retried, replayed, len(selected) > MAX_RECOVERED)
 
@@ -223,11 +245,11 @@ def cancel_unsubscribed(ledger: Ledger, endpoint: StoredEndpoint, actor: str) ->
     def cancel(tx: Tx, now: int, deliveries: Sequence[Row]) -> None:
         tx.rows(sql("destination_lock"), (endpoint.id,))
         for current in list_endpoints(tx, endpoint.row.tenant, endpoint.id):  # it may have subscribed again
-            seqs = [seq for seq, event_type in deliveries if not _is_subscribed(current, event_type)]
+            seqs = [seq for seq, event_type in deliveries if not current.subscribes_to(event_type)]
             cancel_deliveries(tx, now, seqs, actor, ExclusionReason.UNSUBSCRIBED.value)
 
     while rows := ledger.read_sync(read_batch):
-        if unsubscribed := [row for row in rows if not _is_subscribed(endpoint, row[1])]:
+        if unsubscribed := [row for row in rows if not endpoint.subscribes_to(row[1])]:
             ledger.transact_sync(partial(cancel, deliveries=unsubscribed), "operator")
         after = rows[-1][0]
 
@@ -259,12 +281,12 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
 
     # Lock the deliveries before the event, as ledger retention does. Then read again, in case a resend added one.
     event_seq, _, deliveries = read_event()
-    _lock_states(tx, deliveries)
+    lock_states(tx, deliveries)
     tx.rows(sql("purge_event_lock"), (int_array(tx, [event_seq]),))
     event_seq, is_erased, deliveries = read_event()
     if is_erased:
         return
-    states = _lock_states(tx, deliveries)
+    states = lock_states(tx, deliveries)
     unfinished = [state for state in states if state.disposition <= Disposition.LEASED or state.open_dead_letter]
     if endpoints_only and not all(deliveries[state.seq] for state in unfinished):
         raise Conflict("the event is still being processed; try again later, or contact support", param="event")

@@ -9,16 +9,16 @@ from typing import Final
 
 from redrive.access.declaration import BY_TENANT, operation
 from redrive.auth.tokens import Tokens
-from redrive.domain.actor import Role, role_of
-from redrive.domain.gates import GateKind
+from redrive.domain.actor import Role
+from redrive.domain.gates import GateKind, Rate
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us, long_duration_us
-from redrive.endpoints import inputs, redelivery, store
+from redrive.endpoints import inputs, redelivery, resuming, store
 from redrive.endpoints.deliveries import EndpointDeliveries
 from redrive.endpoints.inputs import EndpointUrl
-from redrive.endpoints.records import Endpoint
+from redrive.endpoints.records import Endpoint, ResumeResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint
-from redrive.errors import Conflict, Forbidden, InvalidInput, QuotaExceeded
+from redrive.errors import Forbidden, InvalidInput, QuotaExceeded
 from redrive.ledger.limits import destination_state
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.statements import sql
@@ -26,7 +26,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
-from redrive.webhooks.endpoint_template import stored_template
+from redrive.webhooks.endpoint_template import own_headers, stored_template
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
@@ -36,7 +36,9 @@ from redrive.webhooks.stored_secrets import StoredSecrets
 
 _MAX_OVERLAP_US: Final = 30 * DAY
 _REMOVED: Final = "removed through the endpoints API"
+_ENABLED: Final = "enabled through the endpoints API"
 _manages_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True)
+_Transact = Callable[[str, Callable[[Tx, int], StoredEndpoint]], StoredEndpoint]
 _Edit = Callable[[Tx, int, StoredEndpoint, StoredSecrets], StoredEndpoint]
 
 
@@ -116,12 +118,13 @@ class Endpoints(EndpointDeliveries):
     @_manages_endpoints
     def list(self, *, actor: str = "library") -> Sequence[Endpoint]:
         """Return the tenant's endpoints, oldest first."""
-        return [self._record(stored) for stored in self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant))]
+        endpoints = self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant, with_blocker=True))
+        return [self._record(stored) for stored in endpoints]
 
     @_manages_endpoints
     def get(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Return one endpoint."""
-        return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint)))
+        return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint, with_blocker=True)))
 
     @_manages_endpoints
     def update(
@@ -173,7 +176,7 @@ class Endpoints(EndpointDeliveries):
                 headers=store.store_headers(tx, secrets, current, target, custom_headers),
                 signatures=own_signatures or current.settings.signatures,
             )
-            if (settings.url, settings.headers) != (current.settings.url, current.settings.headers):
+            if (settings.url, settings.headers) != (current.settings.url, own_headers(current.settings)):
                 bump_revision(tx)  # before the circuit breaker, the lock order of enabling and disabling
                 destination_state.close_breaker(tx, now, current.id)
             if settings.url != current.settings.url:  # the previous server's Retry-After no longer applies
@@ -192,17 +195,49 @@ class Endpoints(EndpointDeliveries):
 
     @_manages_endpoints
     def disable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
-        """Stop sending to an endpoint. Its events wait until it is enabled, or until they reach their maximum age."""
-        return self._set_enabled(endpoint, False, actor)
+        """Stop sending to an endpoint. Its events wait until it is resumed, or until they reach their maximum age."""
+        return self._set_enabled(endpoint, False, actor, self._change)
 
     @_manages_endpoints
     def enable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
-        """Resume sending to an endpoint, starting with the events that have waited.
+        """Send an endpoint's waiting events at once, without its failed ones. To keep their order, use ``resume``.
 
         Raises:
             Conflict: The actor is a customer, and staff have disabled the endpoint.
         """
-        return self._set_enabled(endpoint, True, actor)
+        return self._set_enabled(endpoint, True, actor, self._change)
+
+    @_manages_endpoints
+    def resume(self, endpoint: str | Endpoint, *, actor: str = "library") -> ResumeResult:
+        """Requeue all the events that an endpoint has missed, and then enable it if it is disabled.
+
+        Failed and waiting events keep their IDs, and become due oldest first at the template's ``recover_pace``. A
+        failed event is left out if a later event of its sequence has been delivered. If the call is interrupted,
+        repeat it.
+
+        Raises:
+            Conflict: The actor is a customer, and staff have disabled the endpoint.
+            RateLimited: The tenant has reached its ``recover_limit``.
+        """
+
+        def begin(tx: Tx, now: int) -> tuple[StoredEndpoint, Rate | str]:
+            stored, template = find_endpoint(tx, self.tenant, endpoint), self._template(tx)
+            store.check_may_enable(stored, actor)
+            # One outage can disable more endpoints than the limit allows calls.
+            if stored.row.enabled or (
+                stored.row.probe_at is None and tx.rows(sql("endpoint_open_dead_letters"), (stored.id, 1))
+            ):
+                store.spend_quota(tx, now, self.tenant, "recoveries", template.recover_limit)
+            return stored, template.recover_pace
+
+        stored, pace = self._change(actor, begin)
+        assert isinstance(pace, Rate)
+        result = resuming.schedule_backlog(self._ledger, stored, pace.interval_ns, actor)
+        if stored.row.enabled:  # an interrupted call may have left events held
+            switching.set_holds(self._ledger, stored.id, False, actor, _ENABLED, None)
+        else:
+            self._set_enabled(stored.id, True, actor, self._write)
+        return result
 
     @_manages_endpoints
     def remove(self, endpoint: str | Endpoint, *, actor: str = "library") -> None:
@@ -307,21 +342,21 @@ class Endpoints(EndpointDeliveries):
                 update_destination(tx, now, current.row, current.settings, settings, actor=actor, reason=None)
             if edited.description != current.description:  # the audit log is permanent, so it omits the text
                 append_audit(tx, now, actor, "endpoint.described", current.id)
-            return find_endpoint(tx, self.tenant, current.id)
+            return find_endpoint(tx, self.tenant, current.id, with_blocker=True)
 
         return self._change(actor, write)
 
-    def _set_enabled(self, endpoint: str | Endpoint, enabled: bool, actor: str) -> Endpoint:
-        reason = "enabled through the endpoints API" if enabled else DISABLED_MANUALLY
+    def _set_enabled(self, endpoint: str | Endpoint, enabled: bool, actor: str, transact: _Transact) -> Endpoint:
+        reason = _ENABLED if enabled else DISABLED_MANUALLY
 
         def write(tx: Tx, now: int) -> StoredEndpoint:
             stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
-            if enabled and stored.disabled_reason == "staff" and role_of(actor) is Role.CUSTOMER:
-                raise Conflict("the endpoint was disabled by our staff; contact support", param="endpoint")
+            if enabled:
+                store.check_may_enable(stored, actor)
             switching.set_enabled(tx, now, stored.row, enabled, actor, reason)
-            return find_endpoint(tx, self.tenant, stored.id)
+            return find_endpoint(tx, self.tenant, stored.id, with_blocker=True)
 
-        stored = self._change(actor, write)
+        stored = transact(actor, write)
         switching.set_holds(self._ledger, stored.id, not enabled, actor, reason, None)
         return self._record(stored)
 

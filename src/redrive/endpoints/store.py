@@ -8,11 +8,16 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain import gates
+from redrive.domain.actor import Role, role_of
+from redrive.domain.envelope import CURRENT_VERSION
+from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Rate
-from redrive.domain.identity import is_id
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, is_id, to_text
+from redrive.domain.ordering import sequence_id
 from redrive.endpoints.inputs import EndpointUrl, display_url
 from redrive.endpoints.records import Endpoint, EndpointDelivery
-from redrive.errors import InvalidInput, NotFound, RateLimited
+from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
@@ -20,8 +25,8 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX, DestinationRow
-from redrive.ledger.tx import Tx
-from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.ledger.tx import Tx, int_array
+from redrive.webhooks.endpoint_template import EndpointTemplate, own_headers
 from redrive.webhooks.model import read_records
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import Scheme, SignatureFormat
@@ -30,6 +35,16 @@ from redrive.webhooks.switching import GONE
 from redrive.webhooks.url import parse_url
 
 _AUTHORIZATION: Final = "Authorization"
+_OWN_EVENTS: Final = "redrive."
+"""Type prefix of redrive's own events, which endpoints never get."""
+
+
+class BlockingEvent(NamedTuple):
+    """A failed event that stops its sequence."""
+
+    dead_letter: int
+    delivery_id: bytes
+    died_at: int
 
 
 class StoredEndpoint(NamedTuple):
@@ -42,6 +57,12 @@ class StoredEndpoint(NamedTuple):
     """Whether its Authorization header holds the user name and password of its URL."""
     own_signatures: bool
     first_failure_at: int | None
+    blocker: BlockingEvent | None = None
+    """An enabled endpoint's oldest blocking event, if it was read ``with_blocker``."""
+
+    @property
+    def failing_since(self) -> int | None:
+        return self.first_failure_at or (self.blocker.died_at if self.blocker else None)
 
     @property
     def id(self) -> str:
@@ -56,7 +77,9 @@ class StoredEndpoint(NamedTuple):
     def custom_headers(self) -> dict[str, str]:
         """The secret reference of each header that the customer set."""
         return {
-            name: ref for name, ref in self.settings.headers if not (self.url_credentials and name == _AUTHORIZATION)
+            name: ref
+            for name, ref in own_headers(self.settings)
+            if not (self.url_credentials and name == _AUTHORIZATION)
         }
 
     @property
@@ -66,6 +89,10 @@ class StoredEndpoint(NamedTuple):
         if self.row.probe_at is not None:
             return "gone" if self.row.disabled_why == GONE else "failing"
         return "manual" if self.row.disabled_why == DISABLED_MANUALLY else "staff"
+
+    def subscribes_to(self, event_type: str) -> bool:
+        """Return whether the endpoint gets events of this type."""
+        return not event_type.startswith(_OWN_EVENTS) and matches_any(self.settings.filters(), event_type)
 
     def overlap_support(self, schemes: Mapping[str, Scheme]) -> list[bool]:
         """Return, for each of its signature schemes, whether it can carry the signatures of two secrets."""
@@ -83,36 +110,66 @@ class StoredEndpoint(NamedTuple):
             event_types=self.settings.event_types,
             header_names=tuple(self.custom_headers),
             signatures=self.settings.signatures,
-            status="disabled" if not self.row.enabled else "active" if self.first_failure_at is None else "failing",
-            first_failure_at=self.first_failure_at,
+            status="disabled" if not self.row.enabled else "active" if self.failing_since is None else "failing",
+            first_failure_at=self.failing_since,
             disabled_reason=self.disabled_reason,
             disabled_at=self.row.disabled_at,
             rotation_overlaps=all(self.overlap_support(schemes)),
             previous_secret_expires_at=max(expiries, default=None),
             created_at=self.row.created_at,
             secret=secret,
+            blocked_by=to_text("dlv", self.blocker.delivery_id) if self.blocker else None,
         )
 
 
-def list_endpoints(tx: Tx, tenant: str, endpoint_id: str | None = None) -> list[StoredEndpoint]:
+def list_endpoints(
+    tx: Tx, tenant: str, endpoint_id: str | None = None, *, with_blocker: bool = False
+) -> list[StoredEndpoint]:
     """Return a tenant's endpoints, or the one with this ID. Its other destinations belong to staff, and are omitted."""
     prefer_index_scans(tx)
-    rows = tx.rows(sql("endpoint_list"), (tenant, f"%{REMOVED_SUFFIX}%", endpoint_id))
+    rows = tx.rows(sql("endpoint_list"), (tenant, f"%{REMOVED_SUFFIX}%", endpoint_id, int(with_blocker)))
     records = read_records(tx, [row[0] for row in rows])
     return [
-        StoredEndpoint(records[key].row, records[key].parse().settings, text, bool(in_url), bool(is_own), failed_at)
-        for key, text, in_url, is_own, failed_at in rows
+        StoredEndpoint(
+            row=records[key].row,
+            settings=records[key].parse().settings,
+            description=text,
+            url_credentials=bool(in_url),
+            own_signatures=bool(is_own),
+            first_failure_at=failed_at,
+            blocker=_read_blocker(tx, blocker_seq),
+        )
+        for key, text, in_url, is_own, failed_at, blocker_seq in rows
     ]
 
 
-def find_endpoint(tx: Tx, tenant: str, endpoint: str | Endpoint, *, lock: bool = False) -> StoredEndpoint:
+def _read_blocker(tx: Tx, seq: int | None) -> BlockingEvent | None:
+    rows = [] if seq is None else tx.rows(sql("endpoint_blocking_event"), (seq,))
+    return next(map(BlockingEvent._make, rows), None)
+
+
+def check_may_enable(endpoint: StoredEndpoint, actor: str) -> None:
+    """Raise :class:`Conflict` if the actor is a customer, and staff have disabled the endpoint."""
+    if endpoint.disabled_reason == "staff" and role_of(actor) is Role.CUSTOMER:
+        raise Conflict("the endpoint was disabled by our staff; contact support", param="endpoint")
+
+
+def flow_of(tenant: str, endpoint_id: str) -> tuple[int, int, int]:
+    """Return the route, share and flow under which an endpoint's waiting deliveries are indexed."""
+    flow = compute_flow_id(WEBHOOK, CURRENT_VERSION, endpoint_id, tenant)
+    return compute_route_id(WEBHOOK, CURRENT_VERSION), compute_share_id(tenant), flow
+
+
+def find_endpoint(
+    tx: Tx, tenant: str, endpoint: str | Endpoint, *, lock: bool = False, with_blocker: bool = False
+) -> StoredEndpoint:
     """Return one of a tenant's endpoints, or raise :class:`NotFound`. ``lock`` keeps it unchanged until the commit."""
     endpoint_id = endpoint.id if isinstance(endpoint, Endpoint) else endpoint
     is_valid = isinstance(endpoint_id, str) and is_id(endpoint_id)
-    matches = list_endpoints(tx, tenant, endpoint_id) if is_valid else []
+    matches = list_endpoints(tx, tenant, endpoint_id, with_blocker=with_blocker) if is_valid else []
     if matches and lock:  # only now, so that nobody can lock another tenant's destination
         tx.rows(sql("destination_lock"), (endpoint_id,))
-        matches = list_endpoints(tx, tenant, endpoint_id)
+        matches = list_endpoints(tx, tenant, endpoint_id, with_blocker=with_blocker)
     if not matches:
         raise NotFound("there is no such endpoint", param="endpoint", hint="pass the id of one of the listed endpoints")
     return matches[0]
@@ -135,7 +192,27 @@ def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> t
 def delivery_records(tx: Tx, views: Sequence[DeliveryView]) -> tuple[EndpointDelivery, ...]:
     """Return one endpoint's deliveries as the customer sees them, with any wait that its responses have caused."""
     rows = tx.rows(sql("endpoint_blocked_until"), (views[0].destination,)) if views else []
-    return tuple(EndpointDelivery.of(view, rows[0][0] if rows else 0) for view in views)
+    blockers = _find_failed_heads(tx, views)
+    return tuple(EndpointDelivery.of(view, rows[0][0] if rows else 0, blockers.get(view.id)) for view in views)
+
+
+def _find_failed_heads(tx: Tx, views: Sequence[DeliveryView]) -> dict[str, str]:
+    """Map the ID of each delivery that waits behind a failed one to that delivery's ID."""
+    keys = {
+        view.id: sequence_id(view.tenant, view.destination, view.sequence)
+        for view in views
+        if view.sequence and view.hold
+    }
+    heads: dict[int, bytes] = (
+        dict(tx.rows(sql("endpoint_failed_heads"), (int_array(tx, set(keys.values())),))) if keys else {}
+    )
+    return {delivery_id: to_text("dlv", heads[key]) for delivery_id, key in keys.items() if heads[key]}
+
+
+def url_changed_at(tx: Tx, endpoint_id: str) -> int:
+    """Return the time at which an endpoint got its current URL, or 0 if it never had another."""
+    changes = tx.rows(sql("destination_changes"), (endpoint_id,))
+    return max((at for at, values in changes if "url" in json.loads(values)), default=0)
 
 
 def store_headers(

@@ -1,26 +1,20 @@
-"""The workers' tasks for endpoints: applying the template, sending health notices and closing old dead letters."""
+"""The workers' tasks for endpoints: applying the template, sending health notices and expiring old events."""
 
 from __future__ import annotations
 
-import json
-import logging
 import threading
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.domain.values import duration_us
-from redrive.endpoints import store
-from redrive.errors import ConfigError, InvalidInput
+from redrive.endpoints import expiry, store
+from redrive.endpoints.notices import send_notices
+from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import try_acquire_turn
-from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.failure_streaks import MIN_FAILURES
-from redrive.ledger.times import format_iso
-from redrive.ledger.tx import Row, Tx
-from redrive.producer.notices import enqueue_notice
-from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
+from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplate, stored_template
 from redrive.webhooks.signature_formats import Scheme, check_known
 from redrive.webhooks.switching import SYSTEM_ACTOR
@@ -29,9 +23,9 @@ if TYPE_CHECKING:
     from redrive.worker.jobs import JobHandler
 
 _BATCH_SIZE: Final = 200
-_EXPIRY_TURN_S: Final = 3600.0
-_EXPIRED: Final = "older than endpoint_template.recover_window"
-_log = logging.getLogger("redrive.webhooks")
+_EXPIRY_TURN_S: Final = 1800.0
+"""Half the interval of 0.6.0, whose workers discard blocking events and so must not get the turn."""
+_HELD_EVENTS: Final = "endpoint held events"
 
 
 def check_template(
@@ -56,14 +50,17 @@ def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.E
 
 
 def maintain(ledger: Ledger, handlers: Mapping[str, JobHandler], stop: threading.Event) -> bool:
-    """Enqueue due notices, apply the stored template and close old dead letters. Return whether a notice was due."""
+    """Enqueue due notices, apply the stored template and expire old events. Return whether a notice was due."""
     stored = ledger.peek_sync(stored_template)
     template = stored or DEFAULT_TEMPLATE
-    has_notified = template.notify is not None and _send_notices(ledger, template, handlers.get(template.notify), stop)
+    has_notified = template.notify is not None and send_notices(ledger, template, handlers.get(template.notify), stop)
     if stored is not None:
         _update_endpoints(ledger, stored, stop)
+    interval_s = min(_EXPIRY_TURN_S, template.policy.max_age / 1e6 / 10)
+    if try_acquire_turn(ledger, _HELD_EVENTS, interval_s) and expiry.expire_sequenced(ledger, stop):
+        release_turn(ledger, _HELD_EVENTS)
     if template.recover_window is not None and try_acquire_turn(ledger, "endpoint dead letters", _EXPIRY_TURN_S):
-        _close_old_dead_letters(ledger, ledger.estimate() - duration_us(template.recover_window), stop)
+        expiry.close_old_dead_letters(ledger, ledger.estimate() - duration_us(template.recover_window), stop)
     return has_notified
 
 
@@ -76,55 +73,3 @@ def _update_endpoints(ledger: Ledger, template: EndpointTemplate, stop: threadin
     while not stop.is_set() and (endpoint_ids := ledger.read_sync(read_batch)):
         ledger.transact_sync(partial(store.apply_template, endpoint_ids=endpoint_ids, template=template), "operator")
         after = endpoint_ids[-1]
-
-
-def _close_old_dead_letters(ledger: Ledger, cutoff: int, stop: threading.Event) -> None:
-    """Close the endpoints' dead letters from before ``cutoff``. Ledger retention never deletes an open one."""
-    first_endpoint_id = ""
-
-    def read_batch(tx: Tx) -> list[Row]:
-        prefer_index_scans(tx, sort=False)
-        return tx.rows(sql("endpoint_expired_dead_letters"), (cutoff, first_endpoint_id, 5 * _BATCH_SIZE))
-
-    def close(tx: Tx, now: int, numbers: list[int]) -> None:
-        if count := close_dead_letters(tx, numbers, (DISCARDED, now, None, SYSTEM_ACTOR, _EXPIRED)):
-            details = json.dumps({"dead_letters": count})
-            append_audit(tx, now, SYSTEM_ACTOR, "dead.discarded", "dead letters", _EXPIRED, None, details)
-
-    while not stop.is_set() and (rows := ledger.read_sync(read_batch)):
-        ledger.transact_sync(partial(close, numbers=[number for number, _ in rows]), "maintenance")
-        first_endpoint_id = rows[-1][1]
-
-
-def _send_notices(
-    ledger: Ledger, template: EndpointTemplate, handler: JobHandler | None, stop: threading.Event
-) -> bool:
-    """Enqueue a job for each endpoint whose health has changed since its last notice, and return whether any has."""
-    thresholds = (duration_us(template.failing_after), MIN_FAILURES)
-
-    def notify(tx: Tx, now: int, endpoint_id: str) -> bool:
-        tx.rows(sql("destination_lock"), (endpoint_id,))
-        for _, tenant, notice in tx.rows(sql("endpoint_notices_due"), (*thresholds, endpoint_id)):
-            endpoint = store.find_endpoint(tx, tenant, endpoint_id)
-            payload = {
-                "status": notice,
-                "tenant": tenant,
-                "endpoint_id": endpoint_id,
-                "url": endpoint.url,
-                "reason": endpoint.disabled_reason,
-                "failing_since": None if endpoint.first_failure_at is None else format_iso(endpoint.first_failure_at),
-            }
-            tx.run(sql("endpoint_notice_sent"), (endpoint_id, notice))
-            enqueue_notice(ledger, tx, now, handler=handler or str(template.notify), tenant=tenant, payload=payload)
-            return True
-        return False
-
-    has_notified = False
-    for endpoint_id, *_ in ledger.read_sync(lambda tx: tx.rows(sql("endpoint_notices_due"), (*thresholds, None))):
-        if stop.is_set():
-            break
-        try:
-            has_notified |= ledger.transact_sync(partial(notify, endpoint_id=endpoint_id), "enqueue")
-        except InvalidInput as exc:  # such as settings that only a newer version can read
-            _log.warning("cannot enqueue the health notice of endpoint %s yet: %s", endpoint_id, exc)
-    return has_notified

@@ -27,6 +27,7 @@ _TEMPLATES: Final = {
     "endpoint.example": "sent an example event to {}",
     "endpoint.recover": "recovered the missed deliveries of {}",
     "endpoint.resend": "resent a delivery to {}",
+    "endpoint.resume": "resumed {}",
     "endpoint.secret_revealed": "viewed the signing secret of {}",
     "endpoint.template": "set the endpoint template",
     "event.payload_erased": "erased the payload of event {}",

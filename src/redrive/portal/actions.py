@@ -40,9 +40,17 @@ def disable(context: CustomerContext) -> Response:
 
 
 def enable(context: CustomerContext) -> Response:
-    """Resume sending to an endpoint."""
+    """Enable an endpoint. Only pages that an older release served have this form."""
     context.endpoints.enable(context.endpoint_id, actor=context.actor)
     return _to_endpoint(context, "enabled")
+
+
+def resume(context: CustomerContext) -> Response:
+    """Send an endpoint's missed events, and then its newer ones."""
+    result = context.endpoints.resume(context.endpoint_id, actor=context.actor)
+    if result.superseded:
+        return _to_endpoint(context, "resumed-part", result.superseded)
+    return _to_endpoint(context, "resumed")
 
 
 def remove(context: CustomerContext) -> Response:

@@ -75,6 +75,7 @@ VIEWS: Final[Mapping[str, View]] = {
     f"{_ENDPOINT}/edit": View(pages.show_endpoint, actions.update, "edit", _ENDPOINT_FIELDS),
     f"{_ENDPOINT}/disable": View(pages.show_endpoint, actions.disable, "disable"),
     f"{_ENDPOINT}/enable": View(pages.show_endpoint, actions.enable),
+    f"{_ENDPOINT}/resume": View(pages.show_endpoint, actions.resume),
     f"{_ENDPOINT}/remove": View(pages.show_endpoint, actions.remove, "remove"),
     f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret),
     f"{_ENDPOINT}/rotate": View(pages.show_endpoint, actions.rotate_secret, "rotate", ("overlap",)),

@@ -43,8 +43,9 @@ SERVER_FAULT: Final = ErrorPage(500, "Something went wrong", "The problem is on 
 _CONFIRMATIONS: Final = {
     "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",
     "updated": "Your changes were saved.",
-    "updated-failing": "Your changes were saved. If they fix the endpoint, recover its missed events next.",
+    "updated-failing": "Your changes were saved. If they fix the endpoint, resume it next.",
     "enabled": "The endpoint is enabled. Its waiting events are being sent.",
+    "resumed": "The endpoint was resumed. Missed and waiting events are being sent, oldest first.",
     "disabled": "The endpoint was disabled.",
     "removed": "The endpoint was removed.",
     "rotated": "The signing secret was rotated. Reveal the new secret, and update your server.",
@@ -73,11 +74,14 @@ _INTERNAL_TERM: Final = re.compile(
 def confirmation(query: Mapping[str, str]) -> str | None:
     """Return the confirmation that a redirect names in its query. The URL never supplies the text itself."""
     done, count = query.get("done", ""), query.get("count", "")
-    if done not in ("recovered", "recovered-part") or not re.fullmatch(r"[0-9]{1,6}", count):
+    if done not in ("recovered", "recovered-part", "resumed-part") or not re.fullmatch(r"[0-9]{1,9}", count):
         return _CONFIRMATIONS.get(done)
-    remainder = " More remain. Recover again to send them too." if done == "recovered-part" else ""
+    if done == "resumed-part":
+        left_out = count_of(int(count), "failed event")
+        return f"{_CONFIRMATIONS['resumed']} This leaves out {left_out}, because your server already has newer data."
+    remainder = " More remain. Repeat this to send them too." if done == "recovered-part" else ""
     if int(count) == 0 and not remainder:
-        return "There are no missed events to recover in that period."
+        return "There are no missed events in that period."
     return f"Sending {count_of(int(count), 'missed event')} again.{remainder}"
 
 

@@ -23,7 +23,7 @@ from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
-from redrive.domain.values import check_label, check_slug
+from redrive.domain.values import check_label, check_slug, tenant_name
 from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
@@ -442,7 +442,7 @@ class Producer:
         payload: Any,
         *,
         event_id: Key | Unique,
-        tenant: str = "default",
+        tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
@@ -458,9 +458,9 @@ class Producer:
         Args:
             event_type: Event type, such as ``order.paid``.
             payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
-                are encoded as JSON.
+                are encoded as JSON, with UUIDs, decimals, dates and times as strings.
             event_id: Your idempotency key for the event, unique within the tenant, or ``UNIQUE`` to skip deduplication.
-            tenant: Tenant whose destinations receive the event.
+            tenant: Tenant whose destinations receive the event. An integer means its decimal text.
             scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
             content_type: Value of the Content-Type header.
             occurred_at: When the event happened, as a timezone-aware datetime.
@@ -488,7 +488,7 @@ class Producer:
             event_type,
             payload,
             event_id,
-            tenant,
+            tenant_name(tenant),
             scope,
             content_type,
             occurred_at,

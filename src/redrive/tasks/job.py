@@ -5,12 +5,11 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Awaitable, Callable
-from datetime import date, time, timedelta
-from decimal import Decimal
+from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
-from uuid import UUID
 
+from redrive.domain.text_values import as_text
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job
 
@@ -56,7 +55,7 @@ class ReturnValue:
         try:
             return self._codec.dump(value)
         except PayloadInvalid:  # the job has already run, so rejecting the value would lose it
-            return self._codec.dump(json.loads(json.dumps(value, default=_as_string, allow_nan=False)))
+            return self._codec.dump(json.loads(json.dumps(value, default=as_text, allow_nan=False)))
 
     def load(self, stored: object) -> Any:
         """Restore a value from its JSON form."""
@@ -67,14 +66,6 @@ class ReturnValue:
                 f"the job succeeded, but its result does not match the task's return annotation: {exc}",
                 hint="to read the stored JSON, use app.results.wait(job.delivery_id)",
             ) from None
-
-
-def _as_string(value: object) -> str:
-    if isinstance(value, date | time):
-        return value.isoformat()
-    if isinstance(value, UUID | Decimal):
-        return str(value)
-    raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
 
 
 class TaskJob(Job, Generic[R_co]):

@@ -3,7 +3,8 @@
 A destination is disabled when it returns 410 Gone, or when it has failed for the configured time without a success. Its
 pending deliveries are held until they reach their maximum age, and a :data:`DISABLED` event is published once to its
 tenant's destinations, except customers' endpoints. Periodically one held delivery is sent as a probe. If it succeeds,
-the destination is re-enabled.
+the destination is re-enabled. An endpoint is not probed while that would skip a failed event of a sequence: only
+resuming it keeps the order.
 """
 
 from __future__ import annotations
@@ -143,7 +144,8 @@ class AutoDisabler:
             destination = destinations_table.find(tx, row.destination_id)
             if destination is None or destination.enabled or destination.probe_at is None or destination.probe_at > now:
                 return None
-            probe_rows = tx.rows(sql("probe_pick"), (row.destination_id, now))
+            would_reorder = tx.rows(sql("endpoint_would_reorder"), (row.destination_id,))
+            probe_rows = [] if would_reorder else tx.rows(sql("probe_pick"), (row.destination_id, now))
             if not probe_rows:
                 # Having no delivery to probe with is not a failure, so do not back off.
                 tx.run(sql("destination_probe"), (row.destination_id, now + self._probe_us, None))

@@ -19,6 +19,8 @@ from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+from redrive.webhooks.headers import MAX_HEADERS, Headers, check_headers, is_sensitive
+from redrive.webhooks.secrets import looks_like_ref
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import MAX_EXCERPT_CHARS, DestinationSettings
 from redrive.webhooks.signature_formats import STANDARD, read_signatures
@@ -79,6 +81,25 @@ def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
         raise InvalidInput(f'{name} must be a table such as {{ 404 = "permanent" }}', param=name) from None
     with errors_at(name, param=name):
         return DestinationSettings(_ANY_URL, overrides=overrides).overrides
+
+
+def _read_headers(raw: Any, name: str) -> Headers:
+    try:
+        table = dict(raw)
+    except (TypeError, ValueError):
+        raise InvalidInput(f'{name} must be a table such as {{ User-Agent = "Shop/1.0" }}', param=name) from None
+    for header, value in check_headers(table, literal=True):
+        if is_sensitive(header) or looks_like_ref(value):
+            message = (
+                f"the header {header} must not be a credential or secret reference, because every customer gets it"
+            )
+            raise InvalidInput(message, param=name, hint="set it in the headers of one endpoint")
+    return check_headers(table)
+
+
+def own_headers(settings: DestinationSettings) -> Headers:
+    """Return an endpoint's headers without the template's. Only its own are stored as secrets."""
+    return tuple((name, value) for name, value in settings.headers if looks_like_ref(value))
 
 
 def _read_rate(raw: Any, name: str) -> Rate:
@@ -150,6 +171,12 @@ class EndpointTemplate:
         "Request timeouts: ``dns``, ``connect``, ``tls``, ``first_byte`` and ``total``.",
         default_text="30 s in total",
     )
+    headers: Mapping[str, str] | Headers = option(
+        (),
+        _read_headers,
+        "Headers of every request, such as ``User-Agent``. An endpoint's own header takes precedence.",
+        default_text="none",
+    )
     proxy: str | None = option(None, optional(_read_proxy), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
     proxy_authorization: str | None = option(
         None, optional(string), "Secret reference for the Proxy-Authorization header."
@@ -174,13 +201,15 @@ class EndpointTemplate:
     )
     max_endpoints: int = option(20, integer_in(0), "Maximum number of endpoints per tenant.")
     resend_limit: Rate | str = option("60/min", _read_rate, "Maximum rate of a tenant's resends and examples.")
-    recover_limit: Rate | str = option("10/h", _read_rate, "Maximum rate of a tenant's calls of ``recover``.")
-    recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered deliveries become due.")
+    recover_limit: Rate | str = option(
+        "10/h", _read_rate, "Maximum rate of a tenant's calls of ``recover`` and ``resume``."
+    )
+    recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered or resumed deliveries become due.")
     recover_window: _Duration | None = option(
         "30d",
         lambda raw, name: None if raw is None else optional(_read_period, "forever")(raw, name),
         'Time for which a failed delivery can be resent or recovered, or ``"forever"``. Its dead letter is then closed,'
-        " so that ledger retention can delete it.",
+        " so that ledger retention can delete it, unless it stops a sequence.",
     )
     change_limit: Rate | str = option(
         "60/min", _read_rate, "Maximum rate of a tenant's other changes through the portal or a customer token."
@@ -227,13 +256,19 @@ class EndpointTemplate:
     def apply(self, settings: DestinationSettings, *, own_signatures: bool = False) -> DestinationSettings:
         """Return an endpoint's settings with the template's values. The address policy alone decides on plain HTTP."""
         names = (name for name in _DESTINATION_FIELDS if not (own_signatures and name == "signatures"))
-        return replace(settings, allow_http=True, **{name: getattr(self, name) for name in names})
+        headers = own_headers(settings)
+        own_names = {name.lower() for name, _ in headers}
+        headers += tuple((name, value) for name, value in dict(self.headers).items() if name.lower() not in own_names)
+        return replace(
+            settings, allow_http=True, headers=headers[:MAX_HEADERS], **{name: getattr(self, name) for name in names}
+        )
 
     @cached_property
     def digest(self) -> str:
         """A hash of the options that :meth:`apply` copies."""
         table = json.loads(self.spec)
-        return hashlib.sha256(json.dumps([table[name] for name in _DESTINATION_FIELDS]).encode()).hexdigest()[:16]
+        values = [table[name] for name in (*_DESTINATION_FIELDS, "headers") if name in table]
+        return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
     @cached_property
     def spec(self) -> str:
@@ -244,6 +279,8 @@ class EndpointTemplate:
             | ({} if entry.example is None else {"example": json.loads(entry.example)})
             for entry in self.catalog
         }
+        if not self.headers:
+            del table["headers"]  # older workers then compute the same text and digest
         return json.dumps(table)
 
 

@@ -17,8 +17,9 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
-from redrive.domain.values import check_event_type, check_label, utc_us
-from redrive.errors import InvalidInput, NotFound, PayloadTooLarge
+from redrive.domain.text_values import with_text_values
+from redrive.domain.values import check_event_type, check_label, tenant_name, utc_us
+from redrive.errors import InvalidInput, NotFound, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
@@ -57,6 +58,10 @@ class Event:
     destination: str | None = None
     sequence: OrderKey | None = field(default=None, kw_only=True)
     on_dead: OnDead = field(default="continue", kw_only=True)
+
+    def __post_init__(self) -> None:
+        if type(self.tenant) is not str:
+            object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
 def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
@@ -150,7 +155,10 @@ def encode_body(payload: Any, *, is_json: bool) -> bytes:
                 "the payload contains a lone surrogate, which is not valid Unicode", param="payload"
             ) from None
     else:
-        return canonical_json(payload)
+        try:
+            return canonical_json(payload)
+        except PayloadInvalid:  # converting first would slow down plain payloads
+            return canonical_json(with_text_values(payload))
     if is_json:
         check_json_bytes(body)
     return body

@@ -1,4 +1,4 @@
-"""Extend the deadlines of deliveries whose aging a pause has stopped, in the caller's transaction.
+"""Extend the deadlines of paused or postponed deliveries, in the caller's transaction.
 
 :mod:`redrive.ledger.limits.pauses` describes the rule and computes the extensions.
 """
@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from redrive.domain.delivery import Disposition
+from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.pauses import DeadlineExtension, DeadlineRow, uncredited_pause_us
 from redrive.ledger.records import PauseView
@@ -19,9 +20,26 @@ from redrive.ledger.tx import Row, Tx
 
 def owed_extension_us(tx: Tx, now: int, seq: int) -> int:
     """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
+    return owed_extensions(tx, now, [seq]).get(seq, 0)
+
+
+def owed_extensions(tx: Tx, now: int, seqs: Sequence[int]) -> dict[int, int]:
+    """Return the microseconds owed to each locked delivery, or nothing if no pause stops aging."""
     stopping_pauses = pauses.age_stopping_pauses(tx)
-    rows = _read_deadline_rows(tx, [seq]) if stopping_pauses else {}
-    return uncredited_pause_us(rows[seq], stopping_pauses, now) if seq in rows else 0
+    rows = _read_deadline_rows(tx, seqs) if stopping_pauses else {}
+    return {seq: uncredited_pause_us(row, stopping_pauses, now) for seq, row in rows.items()}
+
+
+def ensure_deadlines(tx: Tx, now: int, earliest: Mapping[int, int]) -> None:
+    """Keep locked, waiting deliveries from expiring before the given times. Call this before postponing them."""
+    tx.many(sql("order_settle"), [(seq, now) for seq in earliest])  # a later due time would forfeit the blocked time
+    stopping_pauses = pauses.age_stopping_pauses(tx)
+    amounts = {
+        row: max(missing_us, uncredited_pause_us(row, stopping_pauses, now))
+        for seq, row in _read_deadline_rows(tx, list(earliest)).items()
+        if (missing_us := earliest[seq] - row.deadline_at % BLOCKED_OFFSET_US) > 0
+    }
+    extend_deadlines(tx, now, amounts)
 
 
 def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:

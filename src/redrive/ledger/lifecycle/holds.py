@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from redrive.domain.delivery import HoldReason
 from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 
 def set_hold(
@@ -16,6 +18,12 @@ def set_hold(
     seq, generation, fence = delivery
     tx.run(sql("hold_one"), (seq, int(hold)))
     record_transition(tx, now, seq, "held" if hold else "released", generation, fence, category, actor, reason)
+
+
+def hold_for_destination(tx: Tx, now: int, deliveries: Sequence[tuple[int, int, int]], actor: str, reason: str) -> None:
+    """Hold locked, waiting deliveries, given as (seq, generation, fence), until their destination is enabled."""
+    tx.run(sql("hold_requeued"), (int_array(tx, (seq for seq, _, _ in deliveries)),))
+    record_transitions(tx, now, deliveries, "held", actor, reason)
 
 
 def hold_waiting(

@@ -58,7 +58,7 @@ def reap(
         if age_stopping_pauses and deadlines.credit_paused_time(tx, now, seq, age_stopping_pauses):
             extended_count += 1
             return
-        _expire(tx, now, seq, envelope_version, handlers, known)
+        expire(tx, now, seq, lambda row: _unattempted_category(row, envelope_version, handlers, known))
 
     prefer_index_scans(tx, sort=False)
     cutoff = lost_by(now)
@@ -125,14 +125,17 @@ def _process_expired(tx: Tx, query: str, cutoff: int, limit: int, process: Calla
     return processed
 
 
-def _expire(
-    tx: Tx,
-    now: int,
-    seq: int,
-    envelope_version: int,
-    handlers: set[str],
-    known_routes: frozenset[tuple[str, int]],
-) -> None:
+def _unattempted_category(
+    row: StateRow, envelope_version: int, handlers: set[str], known_routes: frozenset[tuple[str, int]]
+) -> str | None:
+    if row.handler not in handlers:
+        return Category.UNKNOWN_HANDLER
+    if (row.handler, envelope_version) not in known_routes:
+        return Category.UNDECODABLE
+    return Category.DESTINATION_DISABLED if row.hold == HoldReason.DESTINATION_DISABLED else row.last_category
+
+
+def expire(tx: Tx, now: int, seq: int, why_unattempted: Callable[[StateRow], str | None]) -> None:
     """Dead-letter a waiting delivery that exceeded its maximum age. If it was never attempted, record why."""
     row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
     replay = halt.find_unattempted_replay(tx, seq, row.generation) if row.attempt == 0 else None
@@ -141,15 +144,7 @@ def _expire(
         tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
         halt.reopen_dead_letter(tx, now, replay, seq, row.generation, row.fence)
         return
-    category = row.last_category
-    if row.attempt == 0:
-        if row.handler not in handlers:
-            category = Category.UNKNOWN_HANDLER
-        elif (row.handler, envelope_version) not in known_routes:
-            category = Category.UNDECODABLE
-        elif row.hold == HoldReason.DESTINATION_DISABLED:
-            category = Category.DESTINATION_DISABLED
-    category = category or Category.AGE
+    category = (row.last_category if row.attempt else why_unattempted(row)) or Category.AGE
     record_transition(tx, now, seq, "expired", row.generation, row.fence, category)
     ambiguous = bool(row.ambiguous)
     finish_waiting(tx, seq, row, Disposition.DEAD, category, ambiguous=ambiguous)

@@ -123,6 +123,13 @@ WHERE seq IN (
 )
 RETURNING seq, generation, fence
 
+-- name: hold_requeued (postgres)
+-- Hold locked, waiting deliveries for their disabled destination. $1 seqs
+UPDATE {schema}.delivery_state SET hold = 1 WHERE seq = ANY ($1::text::bigint[])
+
+-- name: hold_requeued (sqlite)
+UPDATE delivery_state SET hold = 1 WHERE seq IN (SELECT value FROM json_each(?1))
+
 -- name: hold_destinations (postgres)
 -- The destination of each flow with held deliveries, by loose index scan.
 WITH RECURSIVE f (flow) AS (

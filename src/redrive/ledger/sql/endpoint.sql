@@ -1,10 +1,15 @@
 -- Endpoints: the destinations that customers manage.
 
 -- name: endpoint_list
--- A tenant's endpoints that are not removed, oldest first, with the time of their first failure.
--- $1 tenant $2 LIKE pattern of a removed name $3 destination, or null for all
+-- A tenant's endpoints that are not removed, oldest first, with the time of their first failure and the seq of the oldest
+-- dead letter that blocks a sequence.
+-- $1 tenant $2 LIKE pattern of a removed name $3 destination, or null for all $4 1 to look for that dead letter
 SELECT d.destination_id, e.description, e.url_credentials, e.own_signatures,
-       (SELECT f.first_at FROM {schema}.failure_streak f WHERE f.destination_id = d.destination_id AND f.failures > 0)
+       (SELECT f.first_at FROM {schema}.failure_streak f WHERE f.destination_id = d.destination_id AND f.failures > 0),
+       CASE WHEN $4::integer = 1 AND d.enabled = 1 THEN (
+         SELECT min(x.seq + 0) FROM {schema}.dead_letter x
+         WHERE x.destination = d.destination_id AND x.state = 'open' AND x.handler = 'webhook'
+           AND (SELECT max(m.blocks_when_dead) FROM {schema}.order_member m WHERE m.seq = x.seq) = 1) END
 FROM {schema}.destination d CROSS JOIN {schema}.managed_endpoint e
 WHERE d.tenant = $1::text AND d.name NOT LIKE $2::text AND ($3::text IS NULL OR d.destination_id = $3::text)
   AND e.destination_id = d.destination_id
@@ -65,7 +70,7 @@ SELECT destination_id, (SELECT d.tenant FROM {schema}.destination d WHERE d.dest
 FROM (
   SELECT e.destination_id, e.last_notice,
          (SELECT CASE WHEN d.enabled = 0 THEN CASE WHEN d.probe_at IS NOT NULL THEN 'disabled' END
-                      WHEN f.destination_id IS NULL THEN 'recovered'
+                      WHEN f.destination_id IS NULL THEN CASE WHEN e.notified_blocker IS NULL THEN 'recovered' END
                       WHEN f.failures >= $2::bigint AND f.last_at - f.first_at >= $1::bigint THEN 'failing' END
           FROM {schema}.destination d WHERE d.destination_id = e.destination_id) AS notice
   FROM {schema}.managed_endpoint e LEFT JOIN {schema}.failure_streak f ON f.destination_id = e.destination_id
@@ -121,7 +126,7 @@ FROM {schema}.delivery d
 WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
   AND d.first_queued_at >= $3::bigint AND d.first_queued_at < $4::bigint
   AND (SELECT CASE s.disposition
-                WHEN 0 THEN s.hold = 0 AND s.lane > 0 AND s.available_at > $5::bigint
+                WHEN 0 THEN s.hold IN (0, 3) AND s.lane > 0 AND s.available_at > $5::bigint
                 WHEN 4 THEN (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = d.seq AND x.state || '' = 'open') > 0
               END
        FROM {schema}.delivery_state s WHERE s.seq = d.seq)
@@ -141,10 +146,16 @@ SELECT dead_letter FROM {schema}.dead_letter WHERE destination = $1::text AND st
 LIMIT $2::bigint
 
 -- name: endpoint_expired_dead_letters
--- A page of the endpoints' old open dead letters. $1 dead-lettered by $2 first destination $3 limit
+-- A page of the endpoints' old open dead letters, except those that stop a sequence. Sequenced events from before the
+-- upgrade that let them expire are also kept, because an upgrade must not delete more.
+-- $1 dead-lettered by $2 first destination $3 limit
 SELECT x.dead_letter, x.destination FROM {schema}.dead_letter x
 WHERE x.state = 'open' AND x.destination >= $2::text AND x.handler = 'webhook' AND x.died_at <= $1::bigint
   AND (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination) > 0
+  AND (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = x.seq) = 0
+  AND NOT (x.category = 'destination_disabled' AND (SELECT count(*) FROM {schema}.order_member m WHERE m.seq = x.seq) > 0
+           AND (SELECT d.first_queued_at FROM {schema}.delivery d WHERE d.seq = x.seq)
+               < (SELECT applied_at FROM {schema}.schema_migration WHERE name = 'endpoint_backlogs'))
 ORDER BY x.destination LIMIT $3::bigint
 
 -- name: endpoint_payload

@@ -1,0 +1,75 @@
+"""The jobs that tell the application when an endpoint's health changes."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+from functools import partial
+from typing import TYPE_CHECKING
+
+from redrive.domain.values import duration_us
+from redrive.endpoints.store import StoredEndpoint, find_endpoint
+from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.failure_streaks import MIN_FAILURES
+from redrive.ledger.times import format_iso
+from redrive.ledger.tx import Tx
+from redrive.producer.notices import enqueue_notice
+from redrive.webhooks.endpoint_template import EndpointTemplate
+
+if TYPE_CHECKING:
+    from redrive.worker.jobs import JobHandler
+
+_log = logging.getLogger("redrive.webhooks")
+
+
+def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler | None, stop: threading.Event) -> bool:
+    """Enqueue a job for each endpoint whose health has changed since its last notice, and return whether any has."""
+    thresholds = (duration_us(template.failing_after), MIN_FAILURES)
+
+    def find_changed(tx: Tx) -> dict[str, str]:
+        rows = tx.rows(sql("endpoint_notices_due"), (*thresholds, None)) + tx.rows(sql("endpoint_blocker_changes"))
+        return {endpoint_id: tenant for endpoint_id, tenant, *_ in rows}
+
+    def notify(tx: Tx, now: int, tenant: str, endpoint_id: str) -> bool:
+        tx.rows(sql("destination_lock"), (endpoint_id,))
+        endpoint = find_endpoint(tx, tenant, endpoint_id, with_blocker=True)
+        status = _record_change(tx, endpoint, thresholds)
+        if status is None:
+            return False
+        # A typed task rejects unknown fields, so a new field would break released handlers.
+        payload = {
+            "status": status,
+            "tenant": tenant,
+            "endpoint_id": endpoint_id,
+            "url": endpoint.url,
+            "reason": "blocked" if endpoint.blocker else endpoint.disabled_reason,
+            "failing_since": None if endpoint.failing_since is None else format_iso(endpoint.failing_since),
+        }
+        enqueue_notice(ledger, tx, now, handler=handler or str(template.notify), tenant=tenant, payload=payload)
+        return True
+
+    has_notified = False
+    for endpoint_id, tenant in ledger.read_sync(find_changed).items():
+        if stop.is_set():
+            break
+        try:
+            with contextlib.suppress(NotFound):  # the endpoint has just been removed
+                has_notified |= ledger.transact_sync(partial(notify, tenant=tenant, endpoint_id=endpoint_id), "enqueue")
+        except InvalidInput as exc:  # such as settings that only a newer version can read
+            _log.warning("cannot enqueue the health notice of endpoint %s yet: %s", endpoint_id, exc)
+    return has_notified
+
+
+def _record_change(tx: Tx, endpoint: StoredEndpoint, thresholds: tuple[int, int]) -> str | None:
+    """Record the notice that is due for a locked endpoint, and return its status."""
+    if endpoint.blocker is None:
+        tx.run(sql("endpoint_blocker_resolved"), (endpoint.id,))
+    elif tx.run(sql("endpoint_blocker_notified"), (endpoint.id, endpoint.blocker.dead_letter)):
+        return "failing"
+    for _, _, status in tx.rows(sql("endpoint_notices_due"), (*thresholds, endpoint.id)):
+        tx.run(sql("endpoint_notice_sent"), (endpoint.id, status))
+        return str(status)
+    return None

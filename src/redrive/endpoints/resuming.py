@@ -1,0 +1,92 @@
+"""Scheduling an endpoint's whole backlog, oldest first, before the endpoint is enabled."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.units import HOUR
+from redrive.endpoints import redelivery
+from redrive.endpoints.missed_events import FailedEvent, MissedEvents, find_missed
+from redrive.endpoints.records import ResumeResult
+from redrive.endpoints.store import StoredEndpoint, check_may_enable, find_endpoint, flow_of
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.deadlines import ensure_deadlines
+from redrive.ledger.lifecycle.holds import hold_for_destination
+from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.redrives import dead_letter_states
+from redrive.ledger.tx import Tx
+from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
+
+_BATCH_SIZE: Final = 500
+_GRACE_US: Final = HOUR
+"""Minimum time from a resumed event's due time to its expiry."""
+_RESUMED: Final = "resumed through the endpoints API"
+
+
+def schedule_backlog(ledger: Ledger, endpoint: StoredEndpoint, interval_ns: int, actor: str) -> ResumeResult:
+    """Requeue an endpoint's missed events, and make them and its waiting events due ``interval_ns`` apart.
+
+    The events of a disabled endpoint stay held. Every call assigns all due times anew, so the order and pace also
+    hold when an interrupted call is repeated much later.
+    """
+    called_at = ledger.estimate()
+
+    def select(tx: Tx) -> tuple[MissedEvents, list[int]]:
+        missed = find_missed(tx, find_endpoint(tx, endpoint.row.tenant, endpoint.id))
+        waiting = tx.rows(sql("endpoint_waiting_events"), (*flow_of(endpoint.row.tenant, endpoint.id), called_at))
+        return missed, sorted([*(event.seq for event in missed.resumable), *(seq for (seq,) in waiting)])
+
+    missed, seqs = ledger.read_sync(select)
+    blockers = {event.seq: event for event in missed.resumable if event.stops_sequence}
+
+    def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
+        current = find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True)
+        check_may_enable(current, actor)
+        replayed = redelivery.requeue_failed(tx, now, slots)
+        _discard_obsolete(
+            tx, now, current, [blockers[seq] for seq in slots.keys() - replayed if seq in blockers], actor
+        )
+        waiting = [
+            state
+            for state in redelivery.read_states(tx, slots)
+            if state.disposition == Disposition.WAITING and state.hold != HoldReason.OPERATOR
+        ]
+        if not current.row.enabled:
+            requeued = [(state.seq, state.generation, state.fence) for state in waiting if state.seq in replayed]
+            hold_for_destination(tx, now, requeued, actor, _RESUMED)
+        due_times = {state.seq: max(now, slots[state.seq]) for state in waiting}
+        ensure_deadlines(tx, now, {seq: due_at + _GRACE_US for seq, due_at in due_times.items()})
+        reschedule(tx, now, due_times, actor=actor, reason=_RESUMED)
+        redelivery.allow_attempt_now(tx, now, current)
+        counts = {"replayed": len(replayed), "rescheduled": len(due_times.keys() - replayed)}
+        append_audit(tx, now, actor, "endpoint.resume", current.id, None, None, json.dumps(counts))
+        return counts["replayed"], counts["rescheduled"]
+
+    if endpoint.row.enabled and len(seqs) > _BATCH_SIZE:
+        redelivery.reserve_positions(ledger, [event.seq for event in missed.resumable if event.sequence_id is not None])
+    batches = redelivery.paced_batches(seqs, called_at, interval_ns, _BATCH_SIZE)
+    counts = [ledger.transact_sync(partial(schedule, slots=slots), "operator") for slots in batches]
+    replayed, rescheduled = map(sum, zip(*counts, strict=True))
+    return ResumeResult(replayed=replayed, rescheduled=rescheduled, superseded=missed.superseded)
+
+
+def is_resuming(tx: Tx, now: int, endpoint_id: str, disabled_at: int) -> bool:
+    """Return whether a call that will enable a disabled endpoint may still be scheduling its backlog."""
+    return bool(tx.rows(sql("audit_newest"), (endpoint_id, "endpoint.resume", max(disabled_at, now - _GRACE_US))))
+
+
+def _discard_obsolete(tx: Tx, now: int, endpoint: StoredEndpoint, blockers: Sequence[FailedEvent], actor: str) -> None:
+    """Free the sequences that are stopped by an event that has arrived after all, or that the customer unsubscribed."""
+    if not blockers:
+        return
+    statuses = dead_letter_states(tx, [event.dead_letter for event in blockers])
+    arrived = [status.letter for status in statuses if status.succeeded_late]
+    unsubscribed = [event.dead_letter for event in blockers if not endpoint.subscribes_to(event.event_type)]
+    for numbers, reason in ((arrived, "succeeded late"), (unsubscribed, "unsubscribed")):
+        close_dead_letters(tx, numbers, (DISCARDED, now, None, str(actor), reason))

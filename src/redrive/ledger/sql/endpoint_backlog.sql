@@ -1,0 +1,110 @@
+-- The failed and waiting events of endpoints. An event has at most one row in order_member, because it cannot have a lock.
+
+-- name: endpoint_failed_events
+-- An endpoint's open dead letters, as missed_events.FailedEvent. $1 destination $2 limit
+SELECT x.seq, x.dead_letter,
+       (SELECT (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq)
+        FROM {schema}.delivery d WHERE d.seq = x.seq),
+       (SELECT m.key_id FROM {schema}.order_member m WHERE m.seq = x.seq),
+       (SELECT m.place FROM {schema}.order_member m WHERE m.seq = x.seq),
+       (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = x.seq) > 0
+FROM {schema}.dead_letter x WHERE x.destination = $1::text AND x.state = 'open' AND x.handler = 'webhook'
+LIMIT $2::bigint
+
+-- name: endpoint_delivered_places (postgres)
+-- The last delivered position of each sequence. $1 JSON object of the first seq to consider, by key ID
+SELECT j.key::bigint,
+       (SELECT max(m.place) FROM {schema}.order_member m
+        WHERE m.key_id = j.key::bigint AND m.seq > j.value::bigint
+          AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = m.seq) IN (2, 3))
+FROM json_each_text($1::text::json) j
+
+-- name: endpoint_delivered_places (sqlite)
+SELECT CAST(j.key AS INTEGER),
+       (SELECT max(m.place) FROM order_member m INDEXED BY order_member_by_key
+        WHERE m.key_id = CAST(j.key AS INTEGER) AND m.seq > j.value
+          AND (SELECT s.disposition FROM delivery_state s WHERE s.seq = m.seq) IN (2, 3))
+FROM json_each(?1) j
+
+-- name: endpoint_would_reorder
+-- Whether an endpoint has a pending event that would be the first to overtake a failed one of its sequence. $1 destination
+SELECT 1 FROM {schema}.dead_letter x
+WHERE (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = $1::text) > 0
+  AND x.destination = $1::text AND x.state = 'open' AND x.handler = 'webhook'
+  AND (SELECT CASE WHEN (SELECT min(q.place) FROM {schema}.order_queue q WHERE q.key_id = m.key_id) > m.place THEN (
+         SELECT 1 FROM {schema}.order_member later
+         WHERE later.key_id = m.key_id AND later.seq > m.seq AND later.place > m.place
+           AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = later.seq) IN (2, 3) LIMIT 1) IS NULL END
+       FROM {schema}.order_member m WHERE m.seq = x.seq)
+LIMIT 1
+
+-- name: endpoint_waiting_events
+-- An endpoint's deliveries that are held, blocked or not yet due, unless an operator holds them.
+-- $1 route $2 share $3 flow $4 now
+SELECT seq FROM {schema}.delivery_state
+WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = $1::bigint AND share = $2::bigint AND flow = $3::bigint
+  AND (hold + 0 IN (1, 3) OR (hold + 0 = 0 AND available_at + 0 > $4::bigint))
+
+-- name: endpoints_disabled
+-- The disabled endpoints. $1 LIKE pattern of a removed name
+SELECT d.destination_id, d.tenant, d.disabled_at FROM {schema}.destination d
+WHERE d.enabled = 0 AND d.name NOT LIKE $1::text
+  AND (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination_id) > 0
+
+-- name: endpoint_overdue_events
+-- A disabled endpoint's sequenced deliveries that have waited for it for their maximum age, and when each reached that age.
+-- Time spent blocked is ignored. $1 route $2 share $3 flow $4 now $5 disabled_at
+SELECT seq, expired_at FROM (
+  SELECT s.seq,
+         coalesce((SELECT g.deadline_at + greatest(0, $5::bigint - g.opened_at) FROM {schema}.generation g
+                   WHERE g.seq = s.seq AND g.generation = s.generation),
+                  (SELECT d.deadline_at + greatest(0, $5::bigint - d.first_queued_at) FROM {schema}.delivery d
+                   WHERE d.seq = s.seq))
+         + (SELECT CAST(coalesce(sum(t.amount), 0) AS bigint) FROM {schema}.transition t
+            WHERE t.seq = s.seq AND t.generation = s.generation AND t.kind = 'age_extended') AS expired_at
+  FROM {schema}.delivery_state s
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = $1::bigint AND share = $2::bigint AND flow = $3::bigint
+    AND hold + 0 IN (1, 3)
+    AND deadline_at - blocked_us - CASE WHEN blocked_at IS NULL THEN 0 ELSE 30000000000000000 END <= $4::bigint
+) AS held WHERE expired_at <= $4::bigint
+
+-- name: endpoint_blocking_event
+-- A dead letter as store.BlockingEvent. $1 seq
+SELECT x.dead_letter, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = x.seq), x.died_at
+FROM {schema}.dead_letter x WHERE x.seq = $1::bigint AND x.state || '' = 'open'
+
+-- name: endpoint_failed_heads (postgres)
+-- The ID of each sequence's first delivery, if it has failed. $1 key IDs
+SELECT k.key_id, (SELECT (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = s.seq) FROM {schema}.delivery_state s
+                  WHERE s.disposition + 0 = 4 AND s.seq = (
+                    SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1))
+FROM unnest($1::text::bigint[]) k (key_id)
+
+-- name: endpoint_failed_heads (sqlite)
+SELECT k.value, (SELECT (SELECT d.delivery_id FROM delivery d WHERE d.seq = s.seq) FROM delivery_state s
+                 WHERE s.disposition + 0 = 4 AND s.seq = (
+                   SELECT q.seq FROM order_queue q WHERE q.key_id = k.value ORDER BY q.place, q.seq LIMIT 1))
+FROM json_each(?1) k
+
+-- name: endpoint_blocker_changes
+-- The enabled endpoints that have become blocked, or whose notified blocker has been resolved.
+SELECT d.destination_id, d.tenant FROM {schema}.destination d
+WHERE d.enabled = 1 AND d.destination_id IN (
+  SELECT e.destination_id FROM {schema}.managed_endpoint e
+  WHERE CASE WHEN e.notified_blocker IS NULL THEN e.destination_id IN (
+               SELECT (SELECT x.destination FROM {schema}.dead_letter x
+                       WHERE x.seq = t.seq AND x.state || '' = 'open' AND x.handler = 'webhook')
+               FROM {schema}.order_turn t
+               WHERE (SELECT max(m.blocks_when_dead) FROM {schema}.order_member m WHERE m.seq = t.seq) = 1)
+             ELSE (SELECT count(*) FROM {schema}.dead_letter x
+                   WHERE x.dead_letter = e.notified_blocker AND x.state || '' = 'open') = 0 END)
+
+-- name: endpoint_blocker_notified
+-- Record a new blocker's notice. last_notice stays, or an older worker would report a recovery. $1 destination $2 dead letter
+UPDATE {schema}.managed_endpoint SET notified_blocker = $2::bigint
+WHERE destination_id = $1::text AND coalesce(notified_blocker, 0) <> $2::bigint
+
+-- name: endpoint_blocker_resolved
+-- Make the recovered notice due as soon as the endpoint has no failure streak. $1 destination
+UPDATE {schema}.managed_endpoint SET notified_blocker = NULL, last_notice = 'failing'
+WHERE destination_id = $1::text AND notified_blocker IS NOT NULL
