@@ -132,7 +132,7 @@ def fail_every_request(world):
     world.attempt(BUSY, 6)
 
 
-@case("dead_letters", "warning", 1, None, None, clears=False)
+@case("dead_letters", "warning", 1, None, "missed", clears=False)
 def reject_one_event(world):
     world.attempt(OK, 2)
     world.attempt(REFUSED, 1)
