@@ -14,7 +14,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.dead_letters import discard
-from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor
+from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import sql
@@ -48,7 +48,7 @@ def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence
         for status in redrives.lock_dead_letters(tx, [number for number in dead_letters if number is not None])
         if status.letter_state == DeadLetterState.OPEN
     }
-    queues, in_flight, created = foreign_letters.queues(tx), message_copies.in_flight(tx, view.number), 0
+    queues, in_flight, created = foreign_letters.queues(tx), message_copies.in_flight(tx, view.number), []
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for item in items:
         original = originals[item.number]
@@ -66,8 +66,9 @@ def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence
         record_transition(tx, now, seq, RESEND, 0, 0, view.id, *cause)
         record_resent(tx, now, original.id, copy_id, *cause)
         tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
-        created += 1
-    return created
+        created.append(seq)
+    precede_newer(tx, now, created)
+    return len(created)
 
 
 def find_skip_reason(view: RedriveView, original: Original | None) -> str | None:

@@ -25,7 +25,7 @@ from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
-from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor
+from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -263,6 +263,7 @@ class DeadLetters:
             new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
             if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
+            precede_newer(tx, now, [timeline.resolve_seq(tx, new_delivery_id)])
             append_audit(
                 tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
             )

@@ -22,6 +22,7 @@ from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.lifecycle.eligibility import cancelled_events
+from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
@@ -340,7 +341,7 @@ def diff_plan(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[
 def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:
     """Create a delivery for each item that is still eligible, and return the count."""
     resends.lock_events(tx, (item.event for item in items))
-    targets, created = _Targets(tx, view.selection), 0
+    targets, created = _Targets(tx, view.selection), []
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for item in items:
         result = targets.check(ResendItem(item.event, item.destination, item.original))
@@ -349,5 +350,6 @@ def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidat
             continue
         seq = event_copies.insert(tx, now, view, result, targets.rows[item.destination], item.original)
         tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
-        created += 1
-    return created
+        created.append(seq)
+    precede_newer(tx, now, created)
+    return len(created)

@@ -7,15 +7,16 @@ Payloads are immutable, so replacing, debouncing, correcting, resending and copy
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple, TypeVar
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, HoldReason, NewDelivery
 from redrive.domain.job_options import NO_OPTIONS, JobOptions, options_of
 from redrive.domain.ordering import Ordering
 from redrive.ledger.lifecycle.enrolment import load_ordering
+from redrive.ledger.lifecycle.turns import revoke_overtaken
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 Draft = TypeVar("Draft", NewDelivery, EventToInsert)
 T = TypeVar("T")
@@ -80,7 +81,7 @@ def create_successor(
     """Create a delivery from ``draft`` and the properties that it inherits.
 
     ``store`` must insert it as ordinary new work, with its lock and sequence, or raise. The caller ends the
-    predecessor, which is None if there is nothing to inherit.
+    predecessor, which is None if there is nothing to inherit. After corrections or copies, call :func:`precede_newer`.
     """
     if predecessor is None:
         return store(draft)
@@ -93,6 +94,16 @@ def create_successor(
             tx.post(sql("batch_member_pass"), params)
             tx.post(sql("batch_callback_pass"), params)
     return result
+
+
+def precede_newer(tx: Tx, now: int, seqs: Collection[int]) -> None:
+    """Take the turn from the unstarted deliveries that follow these new successors in their sequences.
+
+    No key's turn changes from then until the commit, so call this once, after creating the last successor.
+    """
+    if seqs:
+        places = tx.rows(sql("copy_sequence_places"), (int_array(tx, seqs),))
+        revoke_overtaken(tx, now, {key_id for _, key_id, _ in places})
 
 
 def _inherit(kind: Succession, predecessor: Predecessor, draft: Draft) -> Draft:
