@@ -235,7 +235,9 @@ def test_resent_events_keep_their_order_through_a_retry_and_a_halt(rig: Rig, kin
     rig.add_destination("second")
     name = "first" if kind == "resend" else "second"
     rig.publish(4, destination=name)
+    rig.app.ledger.transact_sync(turns.advance)
     plan_id = rig.resend(destination=name, backfill=kind == "backfill")
+    assert rig.harness.reserve(routes=[("webhook", 1)]) == []
     assert rig.send(BUSY) == [0]
     rig.app.releases.step(plan_id)
     rig.app.releases.halt(plan_id, reason="checking")
@@ -247,7 +249,9 @@ def test_resend_orders_listed_and_corrected_events_by_position(rig: Rig) -> None
     rig.add_destination("first")
     dead, *others = rig.publish(9, 1, 2)
     rig.send(REFUSED)
+    rig.app.ledger.transact_sync(turns.advance)
     corrected = rig.app.dead_letters.correct(dead, 0, reason="typo")
+    assert rig.harness.reserve(routes=[("webhook", 1)]) == []
     assert rig.drain() == [0, 1, 2]
     assert rig.drain(rig.resend(canary=1, deliveries=(*others, corrected))) == [0, 1, 2]
 
@@ -271,5 +275,7 @@ def test_customers_resend_precedes_newer_pending_events(
             harness.pass_time(9 * DAY)
             harness.reap()
         harness.end(lease, OK)
+        app.ledger.transact_sync(turns.advance)
         endpoints.resend(first)
+    assert harness.reserve(routes=[("webhook", 1)]) == []
     assert [rig.send(), rig.send()] == [[0], [1]]

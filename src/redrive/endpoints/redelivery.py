@@ -23,6 +23,7 @@ from redrive.ledger.lifecycle import event_copies, reservations
 from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.lifecycle.eligibility import skip_reasons
 from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
@@ -152,6 +153,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
         seq = event_copies.insert(tx, now, cause, event, endpoint.row, view.id)
         if dead_letter is not None and view.sequence is not None:  # otherwise it could block its own copy
             close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
+        precede_newer(tx, now, [seq])
     elif dead_letter is not None:
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
