@@ -16,7 +16,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.lifecycle import reservations
 from redrive.ledger.lifecycle.dead_letters import requeue as requeue
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import replays
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
@@ -57,6 +57,7 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
     required for a plan that publishes copies of imported messages.
     """
     view = redrives.lock_replay(tx, redrive_id)
+    prefer_index_scans(tx)  # the planner's statistics usually predate the plan's items and reservations
     if reservations.advance(tx, now, view):
         return StepResult(0.0, view.progress, has_more=True)
     progress, resumed_from, reached, settled_count, completed = redrives.record_finished_items(

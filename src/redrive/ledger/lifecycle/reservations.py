@@ -24,8 +24,7 @@ CHUNK_SIZE: Final = 2000
 def reserve(tx: Tx, now: int, dead_letters: Collection[int]) -> None:
     """Keep every later delivery that has not started behind the open dead letters with these numbers."""
     if seqs := _lock_sequenced(tx, dead_letters):
-        key_ids = {key_id for (key_id,) in tx.rows(sql("reservations_add"), (int_array(tx, seqs),))}
-        turns.revoke_overtaken(tx, now, key_ids)
+        turns.revoke_overtaken(tx, now, dict(tx.rows(sql("reservations_add"), (int_array(tx, seqs),))))
 
 
 def release(tx: Tx, dead_letters: Collection[int]) -> None:

@@ -76,13 +76,13 @@ def advance(tx: Tx, now: int, expedited: Collection[int] = ()) -> AdvanceResult:
     return AdvanceResult(max(0, len(woken) - len(review.postponed)), review.unblocked)
 
 
-def revoke_overtaken(tx: Tx, now: int, key_ids: Collection[int]) -> None:
-    """Block the unstarted holders of sequences to which this transaction has added earlier deliveries."""
-    if key_ids:
-        tx.rows(sql("order_pause"))  # a concurrent review cannot see the earlier deliveries yet
+def revoke_overtaken(tx: Tx, now: int, added: Mapping[int, int]) -> None:
+    """Block the unstarted holders of sequences that deliveries have rejoined. ``added`` has their key IDs by seq."""
+    if added:
+        tx.rows(sql("order_pause"))  # a concurrent review cannot see the added deliveries yet
         review = _Review(tx, ledger_now(tx, now), ())
-        review.block_overtaken(key_ids)
-        tx.run(sql("order_wake"), (int_array(tx, {*key_ids, *review.lock_ids}),))
+        new_heads = {row.key_id for row in review.block_overtaken(set(added.values())) if row.first in added}
+        tx.run(sql("order_wake"), (int_array(tx, new_heads | review.lock_ids),))
 
 
 def is_due(tx: Tx, now: int) -> bool:

@@ -93,7 +93,7 @@ WHERE redrive = $1::bigint
 SELECT count(CASE WHEN s.attempt = 0 AND s.hold <> 2 THEN 1 END),
        count(CASE WHEN s.hold = 2 AND i.at >= $2::bigint THEN 1 END)
 FROM {schema}.redrive_item i JOIN {schema}.delivery_state s ON s.seq = i.seq
-WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.disposition = 0
+WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.disposition + 0 = 0
 
 -- name: redrive_unbegun_lock (postgres)
 -- Lock, in seq order, the released deliveries that are awaiting or running their first attempt. Locked rows are
@@ -322,11 +322,17 @@ INSERT INTO {schema}.generation (seq, generation, replay_id, parent, max_attempt
 VALUES ($1::bigint, $2::integer, $3::bytea, $4::integer, $5::integer, $6::bigint, $7::bigint, $8::bigint, $9::bigint)
 
 -- name: redrive_reopen (postgres)
--- Requeue dead deliveries in the replay lane with a new retry budget.
+-- Requeue dead deliveries in the replay lane with a new retry budget. Reserved ones are blocked and their keys woken here,
+-- because order_changed() would take several statements for each.
 -- $1 seqs $2 max_attempts $3 deadline_at $4 now $5 ambiguous
+WITH reserved AS MATERIALIZED (SELECT seq, key_id FROM {schema}.order_queue WHERE seq = ANY ($1::text::bigint[])),
+woken AS (INSERT INTO {schema}.order_wakeup (key_id) SELECT key_id FROM reserved)
 UPDATE {schema}.delivery_state
-SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = $2::integer, deadline_at = $3::bigint,
-    available_at = greatest(available_at, $4::bigint), lane = 2, stage = 0, ambiguous = $5::smallint
+SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = $2::integer,
+    available_at = greatest(available_at, $4::bigint), lane = 2, stage = 0, ambiguous = $5::smallint,
+    deadline_at = $3::bigint + CASE WHEN seq IN (SELECT seq FROM reserved) THEN 30000000000000000 ELSE 0 END,
+    hold = CASE WHEN seq IN (SELECT seq FROM reserved) THEN 3 ELSE hold END,
+    blocked_at = CASE WHEN seq IN (SELECT seq FROM reserved) THEN $4::bigint ELSE blocked_at END
 WHERE seq = ANY ($1::text::bigint[])
 
 -- name: redrive_reopen (sqlite)

@@ -19,12 +19,12 @@ INSERT INTO {schema}.order_queue (seq, key_id, place)
 SELECT m.seq, m.key_id, m.place FROM {schema}.order_member m
 WHERE m.seq = ANY ($1::text::bigint[]) AND m.key_id & 1 = 1
   AND (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open') > 0
-ON CONFLICT DO NOTHING RETURNING key_id
+ON CONFLICT DO NOTHING RETURNING seq, key_id
 
 -- name: reservations_add (sqlite)
 INSERT INTO order_queue (seq, key_id, place)
 SELECT seq, key_id, place FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
-ON CONFLICT DO NOTHING RETURNING key_id
+ON CONFLICT DO NOTHING RETURNING seq, key_id
 
 -- name: reservations_delete (postgres)
 -- $1 seqs of locked, dead deliveries

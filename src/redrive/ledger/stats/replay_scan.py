@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import from_text
 from redrive.domain.ordering import sequence_id
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
@@ -125,18 +125,21 @@ class Scanner:
         remembered = self._scans.pop(run, None)  # a rollback must forget the state
         state = remembered or _ScanState(reached)
         picker = _ItemPicker(tx, view, state, avoid, unserved, limit, followers)
+        prefer_index_scans(tx, sort=False)
         picker.review_passed_over()
         is_last = picker.read_on()
         if remembered is None and not state.passed_over:
-            return ReleaseBatch(picker.items, state.after, is_last)
+            reached = state.after
+        elif first := tx.rows(sql("redrive_first_pending"), (view.number, reached)):
+            reached = first[0][0] - 1
+        prefer_index_scans(tx)
         known_count = len(picker.items) + sum(map(len, state.passed_over.values()))
         is_outdated = is_last and known_count < view.progress.remaining  # a failover has returned items to the plan
         if state.passed_over and not is_outdated:
             for oldest in list(self._scans)[:-_MAX_SCANS]:
                 self._scans.pop(oldest, None)
             tx.after_commit.append(partial(self._scans.__setitem__, run, state))
-        first = tx.rows(sql("redrive_first_pending"), (view.number, reached))
-        return ReleaseBatch(picker.items, first[0][0] - 1 if first else reached, is_last)
+        return ReleaseBatch(picker.items, reached, is_last)
 
 
 @dataclass
