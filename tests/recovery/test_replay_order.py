@@ -12,7 +12,6 @@ from tests.support.replay_rig import replay_rig
 
 from redrive import Permanent, Redrive
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.ledger.lifecycle import reservations, turns
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -118,8 +117,7 @@ def test_recovery_reserves_before_it_resumes(rig, decision, monkeypatch):
 @pytest.mark.full_except("sqlite-block", "postgres-continue")
 def test_only_a_halted_replay_is_reported_as_stopping_its_sequences(rig, on_dead):
     rig.dead([0], sequence="order:7", tenant="acme", on_dead=on_dead)
-    rig.enqueue("other", sequence="idle", tenant="zenith")
-    rig.run(Outcome(OutcomeKind.PERMANENT, Category.REJECTED))  # two failures with one cause are an incident
+    rig.dead(["other"], sequence="idle", tenant="zenith")
     plan = rig.replay()
     rig.enqueue(1, sequence="order:7", tenant="acme")
     for _ in ("reserved", "queued"):

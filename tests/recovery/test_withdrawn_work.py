@@ -7,8 +7,8 @@ from tests.support.endpoints_rig import KEY
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
 
-from redrive import AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound
-from redrive.domain.units import MINUTE
+from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, RetentionRules
+from redrive.domain.units import DAY, MINUTE
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -114,6 +114,7 @@ RERUNS = {
     "backfill": lambda work: work.app.plans.create(Resend(destination=work.endpoint, backfill=True), start=True, **WHY),
     "endpoint_resend": lambda work: work.customer.resend(work.id),
     "endpoint_recover": lambda work: work.customer.recover(work.endpoint, since="1d"),
+    "endpoint_resume": lambda work: work.customer.resume(work.endpoint),
 }
 CASES = [
     (way, kind, state) for way, (kinds, states, _) in WITHDRAWALS.items() for kind in kinds.split() for state in states
@@ -148,6 +149,30 @@ def test_each_way_runs_work_that_is_not_withdrawn(rig, rerun):
         for event_types in (["user.*"], ["*"]):
             work.customer.update(work.endpoint, event_types=event_types)
     assert work.runs_again(rerun)
+
+
+@pytest.mark.parametrize("rerun", ["endpoint_recover", "endpoint_resume"])
+@pytest.mark.full_except("sqlite-endpoint_recover")
+def test_customers_recovery_leaves_the_dead_letter_of_a_halted_replay(rig, rerun):
+    work = Work(rig, "event", "halted")
+    assert not work.runs_again(rerun)
+    assert work.runs_again("resume")
+
+
+@pytest.mark.full_except("sqlite")
+def test_cancelled_batch_withdraws_only_its_own_members_and_outlives_retention(rig):
+    rig.enqueue("adopted", key="adopted")
+    specs = [JobSpec("job", name, key=name) for name in ("own", "adopted", "shared")]
+    batch = rig.app.batch(specs, on_complete=JobSpec("job", "callback", key=UNIQUE))
+    rig.app.batch(specs[-1:])
+    rig.run(REFUSED)
+    batch.cancel(**WHY)
+    assert rig.run(REFUSED) == ["callback"]
+    rig.replay()
+    assert sorted(rig.drain()) == ["adopted", "callback", "shared"]
+    rig.harness.pass_time(3 * DAY)
+    rig.app.operations.purge(RetentionRules.parse({"delivered": "1d", "cancelled": "1d"}), actor="ann")
+    assert rig.app.plans.preview(Selection()).left_out == {"batch_cancelled": 1}
 
 
 @pytest.mark.parametrize("on_dead", ["continue", "block"])

@@ -63,10 +63,11 @@ class World:
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 0")  # so that all three can fail
         self.attempt(REFUSED, 3)
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 1")
+        rate = "30/s" if "sequence" in options else "4/s"  # a sequence is queued at once only within one burst
         plan = self.app.plans.create(
             Selection(deliveries=tuple(self.deliveries)),
             reason="fixed",
-            pacing=Pacing(rate=Rate.parse("4/s"), canary=0),
+            pacing=Pacing(rate=Rate.parse(rate), canary=0),
         )
         self.app.releases.start(plan.id)
         self.step_replays()

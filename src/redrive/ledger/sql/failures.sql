@@ -129,7 +129,12 @@ WITH failed AS MATERIALIZED (
   CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at FROM {schema}.delivery d
                       WHERE d.seq = s.seq OFFSET 0) d
   LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = s.seq ORDER BY a.fence DESC LIMIT 1) a ON true
-  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL) OR l.died_at IS NOT NULL
+  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)
+     -- The reservations of a running replay need no action.
+     OR (l.died_at IS NOT NULL AND (s.blocked_us IS NULL OR (
+       SELECT count(*) FROM {schema}.redrive_item i
+       WHERE i.seq = s.seq AND i.state || '' = 'to_go'
+         AND (SELECT r.state = 'releasing' AND r.reserved_to > 0 FROM {schema}.redrive r WHERE r.redrive = i.redrive)) = 0))
 )
 SELECT handler, destination, tenant, category, status, error, location,
        count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
@@ -169,7 +174,12 @@ WITH failed AS MATERIALIZED (
   LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation AND +l.state = 'open'
   CROSS JOIN delivery d ON d.seq = s.seq
   LEFT JOIN attempt a ON a.seq = s.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = s.seq)
-  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL) OR l.died_at IS NOT NULL
+  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)
+     -- The reservations of a running replay need no action.
+     OR (l.died_at IS NOT NULL AND (s.blocked_us IS NULL OR (
+       SELECT count(*) FROM redrive_item i
+       WHERE i.seq = s.seq AND i.state || '' = 'to_go'
+         AND (SELECT r.state = 'releasing' AND r.reserved_to > 0 FROM redrive r WHERE r.redrive = i.redrive)) = 0))
 )
 SELECT handler, destination, tenant, category, status, error, location,
        count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
