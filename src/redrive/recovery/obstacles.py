@@ -85,7 +85,9 @@ def _blocked_keys(tx: Tx, now: int, view: RedriveView) -> Iterator[tuple[ReplayK
         if head.condition == WaitCondition.RUNNING:
             is_blocked = key.head_item_state is None or now - head.at >= BEHIND_HANG_US
         else:  # a job holds a lock only while it runs
-            is_blocked = is_sequence(key.key_id) and (not key.head_item_state or head.condition == WaitCondition.LATER)
+            is_blocked = is_sequence(key.key_id) and (
+                not key.head_item_state or head.condition in (WaitCondition.LATER, None)
+            )
         if is_blocked:
             yield key, head
 
