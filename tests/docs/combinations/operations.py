@@ -1,0 +1,151 @@
+"""The columns of the contract's tables: the calls that make up each operation."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from tests.docs.combinations.scenario import SUBJECT, TENANT
+
+from redrive import JobSpec
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.units import HOUR
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery.preview import Selection
+from redrive.recovery.resend import Resend
+
+NEW_PAYLOAD = {"name": SUBJECT, "version": 2}
+REASON = "test"
+JOBS, EVENTS = ("job",), ("event",)
+
+
+class Operation(NamedTuple):
+    """One way to perform an operation."""
+
+    apply: Callable
+    """Acts on a scenario's subject. If that suspends the subject, returns the function that lets it continue."""
+    after: str | None = None
+    """The outcome of an attempt that the subject needs first."""
+    kinds: tuple[str, ...] = JOBS + EVENTS
+
+
+def retry(scenario):
+    scenario.app.bulk.retry([scenario.subject], reason=REASON)
+
+
+def hold(scenario):
+    pausing = scenario.app.operations.pausing
+    pausing.hold(scenario.subject, reason=REASON)
+    return partial(pausing.release, scenario.subject, reason=REASON)
+
+
+def pause(scenario, stop_age=False):
+    pausing, gate = scenario.app.operations.pausing, Gate(GateKind.HANDLER, scenario.handler)
+    pausing.pause(gate, reason=REASON, stop_age=stop_age)
+    return partial(pausing.resume, gate, reason=REASON)
+
+
+def pause_ageing(scenario):
+    return pause(scenario, stop_age=True)
+
+
+def disable_endpoint(scenario):
+    scenario.customer.disable(scenario.endpoint)
+    return partial(scenario.customer.enable, scenario.endpoint)
+
+
+def replace(scenario):
+    if scenario.spec.if_pending or scenario.spec.debounce:
+        scenario.configure(payload=NEW_PAYLOAD)
+    scenario.submit(JobSpec(SUBJECT, NEW_PAYLOAD, key=scenario.spec.key, tenant=TENANT, if_pending="replace"))
+
+
+def cancel(scenario):
+    scenario.app.operations.cancel(scenario.subject, reason=REASON)
+
+
+def erase_payload(scenario):
+    scenario.customer.erase_payload(scenario.spec.key)
+
+
+def expire(scenario):
+    scenario.clock.advance("25h")
+    scenario.work()
+
+
+def _start_plan(scenario, selection):
+    return scenario.app.releases.start(scenario.app.plans.create(selection, reason=REASON).id).id
+
+
+def replay(scenario):
+    _start_plan(scenario, Selection(deliveries=(scenario.subject,)))
+
+
+def recover(scenario):
+    scenario.app.recoveries.start(Selection(DeadLetterFilter(tenant=TENANT)), reason=REASON)
+
+
+def recover_endpoint(scenario):
+    scenario.customer.recover(scenario.endpoint, since="1d")
+
+
+def resume_endpoint(scenario):
+    scenario.customer.disable(scenario.endpoint)
+    scenario.customer.resume(scenario.endpoint)
+
+
+def _stop_replay(scenario, stop):
+    replay_id = _start_plan(scenario, Selection(deliveries=(scenario.subject,)))
+    scenario.app.releases.step(replay_id)
+    return stop(replay_id, reason=REASON).id
+
+
+def halt(scenario):
+    return partial(scenario.app.releases.resume, _stop_replay(scenario, scenario.app.releases.halt), reason=REASON)
+
+
+def end(scenario):
+    _stop_replay(scenario, scenario.app.releases.end)
+
+
+def discard(scenario):
+    scenario.app.dead_letters.discard(Selection(deliveries=(scenario.subject,)), reason=REASON)
+
+
+def correct(scenario):
+    scenario.app.dead_letters.correct(scenario.subject, NEW_PAYLOAD, reason=REASON)
+
+
+def resend(scenario):
+    scenario.app.releases.step(_start_plan(scenario, Resend(deliveries=(scenario.subject,))))
+
+
+def resend_as_customer(scenario):
+    scenario.customer.resend(scenario.subject)
+
+
+def purge(scenario):
+    scenario.clock.advance("2h")
+    scenario.app.operations.purge(RetentionRules(delivered=HOUR), actor="ada")
+    assert scenario.subject not in [view.id for view in scenario.app.operations.search().items]
+
+
+OPERATIONS = {
+    "retry": [Operation(retry, "retry"), Operation(recover, "retry"), Operation(recover_endpoint, "retry", EVENTS)],
+    "hold": [Operation(hold)],
+    "pause": [Operation(pause), Operation(pause_ageing), Operation(disable_endpoint, kinds=EVENTS)],
+    "replace": [Operation(replace, kinds=JOBS)],
+    "cancel": [Operation(cancel), Operation(erase_payload, kinds=EVENTS)],
+    "expiry": [Operation(expire)],
+    "replay": [
+        Operation(replay, "dead"),
+        Operation(recover, "dead"),
+        *(Operation(call, "dead", EVENTS) for call in (recover_endpoint, resume_endpoint, resend_as_customer)),
+    ],
+    "halt": [Operation(halt, "dead")],
+    "end": [Operation(end, "dead")],
+    "discard": [Operation(discard, "dead"), Operation(erase_payload, "dead", EVENTS)],
+    "correct": [Operation(correct, "dead")],
+    "resend": [Operation(resend, "success"), Operation(resend_as_customer, "success", EVENTS)],
+    "retention": [Operation(purge, "success")],
+}
