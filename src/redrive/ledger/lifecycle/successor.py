@@ -103,7 +103,7 @@ def precede_newer(tx: Tx, now: int, seqs: Collection[int]) -> None:
     """
     if seqs:
         places = tx.rows(sql("copy_sequence_places"), (int_array(tx, seqs),))
-        revoke_overtaken(tx, now, {key_id for _, key_id, _ in places})
+        revoke_overtaken(tx, now, {seq: key_id for seq, key_id, _ in places})
 
 
 def _inherit(kind: Succession, predecessor: Predecessor, draft: Draft) -> Draft:
