@@ -1,14 +1,15 @@
 """The rules of ``redrive ledger verify`` for locks and sequences. Each key is read in one snapshot.
 
 - *overlap*: one delivery of a key runs at a time, and only the one that has the turn is claimable.
-- *order*: a sequence runs in the order accepted.
+- *order*: a sequence runs in the order accepted, and nothing overtakes the deliveries of a replay.
 - *queue*: a key's queue has its unfinished deliveries and blocking dead letters, and no others.
 - *stuck*: a key that nobody holds has been passed on, or has a wake-up.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+import heapq
+from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -50,6 +51,7 @@ class _Member(NamedTuple):
     is_in_other_queue: int
     has_open_dead_letter: int
     has_turn: int
+    replay: int | None
 
     @property
     def id(self) -> str:
@@ -69,6 +71,8 @@ class _KeyAttempt(NamedTuple):
     ended_at: int
     seq: int
     generation: int
+    replay: int | None
+    """The number of the replay that started the generation."""
 
 
 def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int | None, list[OrderViolation]]:
@@ -83,7 +87,7 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
         members[member.key_id][member.seq] = member
         if member.started_at is not None:
             attempts[member.key_id].append(
-                _KeyAttempt(member.started_at, _STILL_RUNNING, member.seq, member.generation)
+                _KeyAttempt(member.started_at, _STILL_RUNNING, member.seq, member.generation, member.replay)
             )
     for key_id, *attempt in tx.rows(sql("verify_order_attempts"), (after, last)):
         attempts[key_id].append(_KeyAttempt(*attempt))
@@ -98,6 +102,7 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
         violations += _check_overlap(by_seq, history, 0 if is_sqlite else _CLAIM_US)
         if is_sequence(key_id):
             violations += _check_retries(by_seq, history)
+            violations += _check_replays(by_seq, history)
             violations += _check_accepted_order(by_seq, history, has_one_writer=is_sqlite)
     return last, violations
 
@@ -154,6 +159,27 @@ def _check_retries(members: Mapping[int, _Member], history: Sequence[_KeyAttempt
             if since < attempt.started_at and members[seq].rank < member.rank:
                 yield member.violation("order", f"it ran while the earlier {members[seq].id} awaited a retry")
         retrying.setdefault((attempt.seq, attempt.generation), attempt.started_at)
+
+
+def _check_replays(members: Mapping[int, _Member], history: Sequence[_KeyAttempt]) -> Iterator[OrderViolation]:
+    """Check that no delivery started in the middle of a replay, ahead of an earlier one that the replay then ran.
+
+    A replay counts from its first attempt in the sequence, because the ledger does not record when its start committed.
+    """
+    replays: dict[int, list[_KeyAttempt]] = defaultdict(list)
+    for attempt in history:
+        if attempt.replay is not None:
+            replays[attempt.replay].append(attempt)
+    upcoming = deque(replays.values())
+    awaited: list[tuple[tuple[int, int], _KeyAttempt]] = []  # a heap, with the earliest position first
+    for attempt in history:
+        while upcoming and upcoming[0][0].started_at < attempt.started_at:
+            for replayed in upcoming.popleft():
+                heapq.heappush(awaited, (members[replayed.seq].rank, replayed))
+        while awaited and awaited[0][1].started_at <= attempt.started_at:
+            heapq.heappop(awaited)
+        if awaited and (earlier := members[awaited[0][1].seq]).rank < members[attempt.seq].rank:
+            yield members[attempt.seq].violation("order", f"it ran while the earlier {earlier.id} awaited its replay")
 
 
 def _check_accepted_order(

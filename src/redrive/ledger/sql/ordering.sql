@@ -314,13 +314,15 @@ SELECT m.key_id, m.seq, m.name, m.place, m.blocks_when_dead, d.delivery_id, d.fi
        (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 = m.key_id),
        (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 <> m.key_id),
        (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open'),
-       (SELECT count(*) FROM {schema}.order_turn t WHERE t.key_id = m.key_id AND t.seq = m.seq)
+       (SELECT count(*) FROM {schema}.order_turn t WHERE t.key_id = m.key_id AND t.seq = m.seq),
+       (SELECT g.redrive_item FROM {schema}.generation g WHERE g.seq = m.seq AND g.generation = s.generation)
 FROM {schema}.order_member m CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
 WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND s.seq = m.seq AND d.seq = m.seq
 
 -- name: verify_order_attempts
 -- $1 after $2 to
-SELECT m.key_id, a.started_at, a.ended_at, a.seq, a.generation
+SELECT m.key_id, a.started_at, a.ended_at, a.seq, a.generation,
+       (SELECT g.redrive_item FROM {schema}.generation g WHERE g.seq = a.seq AND g.generation = a.generation)
 FROM {schema}.order_member m CROSS JOIN {schema}.attempt a
 WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND a.seq = m.seq AND a.fence > 0
 
