@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location, opened
 
-from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Policy, Redrive
+from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.identity import to_text
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
@@ -231,6 +228,24 @@ def test_verify_reports_a_stuck_key_an_overlap_and_a_reordering(rig: Rig) -> Non
     rig.is_damaged = True
 
 
+def test_verify_reports_a_job_that_overtook_a_replay_but_not_one_that_preceded_it(rig: Rig) -> None:
+    dead = [rig.enqueue(name, sequence=1) for name in "ab"]
+    assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"]]
+    rig.enqueue("before", sequence=1)
+    assert rig.run() == ["before"]
+    plan = rig.replay(*dead, pacing=Pacing(canary=1))
+    assert rig.run() == ["a"]
+    rig.harness.change("DELETE FROM @order_queue")
+    overtaking = rig.enqueue("during", sequence=1)
+    assert rig.run() == ["during"]
+    rig.harness.pass_time(SECOND)
+    rig.app.releases.step(plan)
+    assert list(rig.claim()) == ["b"]
+    (problem,) = rig.app.operations.verify().problems
+    assert (problem.rule, problem.delivery) == ("order", overtaking)
+    rig.is_damaged = True
+
+
 @pytest.mark.parametrize(
     ("options", "param"),
     [
@@ -245,122 +260,3 @@ def test_invalid_options_are_rejected(tmp_path: Path, options: dict[str, Any], p
     with Redrive(f"sqlite:///{tmp_path}/l.db") as app, pytest.raises(InvalidInput) as error:
         app.enqueue("job", key=1, policy=POLICY, allow_unknown=True, **options)
     assert error.value.param == param
-
-
-@dataclass
-class ModelJob:
-    id: str
-    lock: int | None
-    sequence: int | None
-    blocks: bool
-    state: str = "waiting"
-
-    @property
-    def is_in_line(self) -> bool:
-        return self.state in ("waiting", "held", "running") or (self.state == "dead" and self.blocks)
-
-
-class Model:
-    """Random operations, with the state that each should leave. Every claim is checked against that state."""
-
-    POLICY = Policy(max_attempts=1000, max_age=30 * DAY, base=SECOND, cap=4 * SECOND)
-
-    def __init__(self, rig: Rig, seed: int) -> None:
-        self.rig, self.random = rig, random.Random(seed)
-        self.jobs: dict[str, ModelJob] = {}
-        self.leases: dict[str, Lease] = {}
-
-    def pick(self, *states: str) -> ModelJob | None:
-        return self.random.choice([job for job in self.jobs.values() if job.state in states] or [None])
-
-    def enqueue(self) -> None:
-        choice = self.random.choice
-        lock, sequence = choice([None, 1, 2]), choice([None, 1, 2, 3])
-        blocks = sequence is not None and choice([True, False])
-        options = {"lock": lock, "sequence": sequence, "on_dead": "block" if blocks else "continue"}
-        handler, delay = choice(["job", "other"]), choice([0, 0, 3])
-        job_id = self.rig.enqueue(len(self.jobs), handler, delay=delay, policy=self.POLICY, **options)
-        self.jobs[job_id] = ModelJob(job_id, lock, sequence, blocks)
-
-    def claim(self, routes: Any = ROUTES) -> None:
-        for lease in self.rig.claim(routes).values():
-            job = self.jobs[to_text("dlv", lease.delivery_id)]
-            assert job.state == "waiting"
-            running = [other for other in self.jobs.values() if other.state == "running"]
-            assert job.lock is None or job.lock not in [other.lock for other in running]
-            if job.sequence is not None:
-                assert job.sequence not in [other.sequence for other in running]
-                assert job is next(o for o in self.jobs.values() if o.sequence == job.sequence and o.is_in_line)
-            job.state, self.leases[job.id] = "running", lease
-
-    def claim_one_handler(self) -> None:
-        self.claim(ROUTES[:1])
-
-    def finish(self) -> None:
-        if job := self.pick("running"):
-            outcome, job.state = self.random.choice([(OK, "done"), (OK, "done"), (BUSY, "waiting"), (REFUSED, "dead")])
-            self.rig.harness.end(self.leases.pop(job.id), outcome)
-
-    def lose_worker(self) -> None:
-        self.rig.harness.pass_time(MINUTE)
-        self.rig.harness.reap()
-        for job_id in self.leases:
-            self.jobs[job_id].state = "waiting"
-        self.leases.clear()
-
-    def cancel(self) -> None:
-        if job := self.pick("waiting", "held"):
-            self.rig.app.operations.cancel(job.id, reason="test")
-            job.state = "done"
-
-    def hold(self) -> None:
-        if job := self.pick("waiting"):
-            self.rig.app.operations.pausing.hold(job.id, reason="test")
-            job.state = "held"
-
-    def release(self) -> None:
-        if job := self.pick("held"):
-            self.rig.app.operations.pausing.release(job.id, reason="test")
-            job.state = "waiting"
-
-    def resolve(self) -> None:
-        if job := self.pick("dead"):
-            if self.random.random() < 0.5:
-                self.rig.app.dead_letters.discard(Selection(deliveries=(job.id,)), reason="test")
-                job.state = "done"
-            else:
-                (number,) = [n for n, job_id in enumerate(self.jobs) if job_id == job.id]
-                self.rig.harness.redrive(
-                    self.rig.harness.ask("SELECT seq FROM @delivery ORDER BY seq")[number][0], 1000
-                )
-                job.state = "waiting"
-
-    def step(self) -> None:
-        self.rig.harness.pass_time(self.random.choice([1, 1000, SECOND]))
-        common = [self.enqueue, self.claim, self.finish, self.finish]
-        rare = [self.claim_one_handler, self.cancel, self.hold, self.release, self.resolve, self.lose_worker]
-        self.random.choice(3 * common + rare)()
-
-
-@pytest.mark.slow
-@pytest.mark.promise("lock-exclusive")
-@pytest.mark.promise("sequence-order")
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 9))])
-def test_random_operations_cause_no_overlap_reordering_or_stuck_key(rig: Rig, seed: int) -> None:
-    model = Model(rig, seed)
-    for step in range(120 if seed == 1 else 400):
-        model.step()
-        if step % 50 == 0:
-            assert rig.app.operations.verify().problems == ()
-    for _ in range(500):
-        if not model.pick("waiting", "held", "running", "dead"):
-            break
-        rig.harness.pass_time(5 * SECOND)
-        model.release()
-        model.resolve()
-        model.claim()
-        while model.leases:
-            model.finish()
-    assert {job.state for job in model.jobs.values()} == {"done"}
-    rig.advance()
-    assert rig.harness.ask("SELECT count(*) FROM @order_queue UNION ALL SELECT count(*) FROM @order_turn") == [(0,)] * 2

@@ -8,7 +8,17 @@ import pytest
 from tests.support.pages import ROOT
 
 TESTS = ROOT / "tests"
-OTHER_FOLDERS = {"compatibility", "docs", "examples", "mutants", "repository", "support", "tenancy", "typing"}
+OTHER_FOLDERS = {
+    "compatibility",
+    "docs",
+    "examples",
+    "mutants",
+    "repository",
+    "state_machine",
+    "support",
+    "tenancy",
+    "typing",
+}
 TEST_MODULE = re.compile(
     r"""
     \btests(?:\.\w+)*\.test_\w+                                # a dotted name, in an import or in a string
