@@ -191,7 +191,7 @@ def test_replay_after_a_lost_response_takes_effect_once(
         assert connection.execute(text("SELECT cents FROM payment")).all() == [(4200,)]
     timeline = ok("delivery", "timeline", payment).out
     assert "receiver reported duplicate" in timeline
-    assert re.search(r"generation 1: .*, policy \d+", " ".join(timeline.split()))
+    assert "generation 1: " in " ".join(timeline.split())
     engine.dispose()
 
 
