@@ -176,3 +176,14 @@ def test_command_for_a_stopped_sequence_also_enables_its_destination(world):
     run(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:], "--yes")
     world.step_replays()
     assert severities(world) == {}
+
+
+def test_command_for_an_automatically_disabled_destination_keeps_the_order(world):
+    world.publish(3, sequence="a")
+    world.attempt(Outcome(OutcomeKind.PERMANENT, Category.GONE, status=410), 1)
+    world.app.destinations.disable(world.endpoint, reason="410")
+    world.desk.change("UPDATE @destination SET probe_at = ?", world.desk.now + HOUR)
+    ok(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:], "--yes")
+    world.step_replays()
+    world.attempt(OK, 1)
+    assert world.app.operations.show(world.deliveries[0]).disposition == "delivered"

@@ -196,6 +196,8 @@ def disabled(destination: UnusableDestination, now: int) -> Wording:
         return Wording(summary, "its deliveries wait until the customer enables it")
     if destination.probe_at is not None:
         summary += f"; next trial delivery {format_time(destination.probe_at, now)}"
+        command = f"redrive recover --destination {destination.destination_id} --resume --reason fixed"
+        return Wording(summary, "fix the receiver, then enable it and send its failed deliveries first", command)
     return Wording(summary, "enable it", f"redrive destination enable {_arguments(destination)}")
 
 
