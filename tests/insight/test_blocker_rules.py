@@ -37,14 +37,14 @@ def enqueue_ordered(world, count, prefix, **options):
     ]
 
 
-def test_long_blocking_call_is_an_incident_only_if_work_waits_for_it(world):
+def test_long_blocking_call_is_a_warning_only_if_work_waits_for_it(world):
     leases = world.hang(1, "stalled")
     assert (severities(world), world.app.insight.health().healthy) == ({"hanging": "info"}, True)
     world.app.limits.set(ACME, concurrency=1)
     enqueue(world.rig, 4)
     world.wait(MINUTE)
     report_hang(world.app, leases, "stalled")
-    assert severities(world)["hanging"] == "incident"
+    assert severities(world)["hanging"] == "warning"
 
 
 def test_certain_hang_is_an_incident_without_work_behind_it(world):
@@ -61,7 +61,7 @@ def test_jobs_that_wait_for_a_hung_jobs_lock_are_counted(world):
     world.wait(MINUTE)
     report_hang(world.app, leases, "stalled")
     (blocker,) = world.app.insight.health().blockers
-    assert (blocker.code, blocker.severity, blocker.waiting.count) == ("hanging", "incident", 3)
+    assert (blocker.code, blocker.severity, blocker.waiting.count) == ("hanging", "warning", 3)
 
 
 def test_tenant_behind_another_tenants_hang_learns_nothing_about_it(world):

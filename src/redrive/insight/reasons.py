@@ -264,7 +264,7 @@ def _running_reason(view: DeliveryView, now: int) -> StateReason:
 
 def _hang_reasons(tx: Tx, now: int, seq: int, view: DeliveryView) -> list[StateReason]:
     finder = CauseFinder(tx, now, view.tenant)
-    causes = [finder.of_hang(hang, blocks_work=False) for hang in finder.hangs.values() if seq in hang.seqs]
+    causes = [finder.of_hang(hang) for hang in finder.hangs.values() if seq in hang.seqs]
     return [_rank_cause(finder, cause, now, view.handler).reason for cause in causes]
 
 

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
-from functools import cache, cached_property
+from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from redrive.domain.gates import Gate, GateKind
@@ -70,7 +70,7 @@ class CurrentFailures:
         visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
     ) -> None:
         self._tx, self._now, self._tenant, self._visible = tx, now, tenant, visible
-        self._read_part = cache(self._load_part)
+        self._parts: dict[str, Any] = {}
 
     @cached_property
     def _live(self) -> FailureSurvey:
@@ -81,9 +81,11 @@ class CurrentFailures:
     def _stored(self, part: str) -> Any:
         return self._read_part(part) if self._tenant is None and self._visible is None else None
 
-    def _load_part(self, part: str) -> Any:
-        rows = self._tx.rows(sql("failure_snapshot_read"), (part, self._now))
-        return json.loads(rows[0][0]) if rows else None
+    def _read_part(self, part: str) -> Any:
+        if part not in self._parts and None not in self._parts.values():  # the parts are stored and expire together
+            rows = self._tx.rows(sql("failure_snapshot_read"), (part, self._now))
+            self._parts[part] = json.loads(rows[0][0]) if rows else None
+        return self._parts.get(part)
 
     def report(self, limit: int) -> FailureReport:
         """Return the ``limit`` most urgent groups. Their pauses are current, even in a snapshot."""

@@ -138,12 +138,12 @@ class CauseFinder:
         since_at = head.at if queue.replay is None else queue.replay.decided_at or queue.replay.created_at
         return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, since_at, describe, detail=str(queue.key_id))
 
-    def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
-        """Return the cause for a hang. One long call looks like a hang, so a harmless one is only information."""
+    def of_hang(self, hang: Hang, if_uncertain: BlockerSeverity = INFO) -> Cause:
+        """Return the cause for a hang. One long call looks like a hang, so the harm decides unless it is certain."""
         visible = hang if self._tenant is None else hang._replace(tenants=frozenset())
         owner = self._tenant if self._is_confined else sole_tenant(hang.tenants)
         describe = partial(wording.hanging, visible, owner if self._tenant in (None, owner) else None)
-        severity = INCIDENT if hang.is_certain or blocks_work else INFO
+        severity = INCIDENT if hang.is_certain else if_uncertain
         return Cause(BlockerCode.HANGING, severity, CauseScope("handler", hang.handler), hang.since_at, describe)
 
     def of_scope(self, view: GateView, owner: str | None) -> Iterator[Cause]:
@@ -226,7 +226,7 @@ class CauseFinder:
         if waited_us < BEHIND_HANG_US:
             return limits
         if hangs := self._hangs_ahead(group, limits):
-            return [*limits, *(self._behind_hang(group, handler) for handler in hangs)]
+            return [*limits, *(self._behind_hang(group, handler, WARNING if limits else INCIDENT) for handler in hangs)]
         if waited_us < OVERDUE_US:
             return limits
         if limits:
@@ -249,10 +249,10 @@ class CauseFinder:
             return {handler for view in full for handler in self.activity.hangs_filling_limit(view)}
         return self.activity.hangs_filling_slots(group, self._now - BEHIND_HANG_US)
 
-    def _behind_hang(self, group: BacklogGroup, handler: str) -> Cause:
+    def _behind_hang(self, group: BacklogGroup, handler: str, severity: BlockerSeverity) -> Cause:
         if handler in self.hangs:
-            return self.of_hang(self.hangs[handler], blocks_work=True)
-        return Cause(BlockerCode.HANGING, INCIDENT, CauseScope("all"), group.at, wording.foreign_hang)
+            return self.of_hang(self.hangs[handler], severity)
+        return Cause(BlockerCode.HANGING, severity, CauseScope("all"), group.at, wording.foreign_hang)
 
     def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
         if cause.code is BlockerCode.RATE:

@@ -16,6 +16,7 @@ from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health import wording
 from redrive.insight.health.causes import (
     INCIDENT,
+    INFO,
     LONG_WAIT_US,
     OVERDUE_US,
     WARNING,
@@ -149,7 +150,7 @@ class _Survey:
             if example or (is_in_scope and hang.handler not in self._ignored_handlers):
                 behind = sum(queue.behind.count for queue in queues if queue.seq in hang.seqs)
                 self.blockers.add(
-                    self._finder.of_hang(hang, blocks_work=behind > 0), Count(behind), example, hang.tenants
+                    self._finder.of_hang(hang, WARNING if behind else INFO), Count(behind), example, hang.tenants
                 )
 
     def add_stopped_sequences(self) -> None:
