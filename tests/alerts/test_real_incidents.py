@@ -98,8 +98,8 @@ def run_scenario(name, project):
     project.start(*shlex.split(opened["command"])[1:], *confirmation)
     until(lambda: received(project.hooks)[1:], DEADLINE_S)
     times = f"opened after {opened_at - started_at:.0f} s, resolved {time.monotonic() - opened_at:.0f} s later"
-    if name == "hanging":  # the command also paused the handler
-        project.start("--app", "shop:app", "resume", "--handler", "hang", "--reason", "fixed")
+    if name == "hanging":  # the command also paused the tenant
+        project.start("--app", "shop:app", "resume", "--tenant", "acme", "--reason", "fixed")
     until(project.is_drained, DEADLINE_S)
     return f"{name}: {times}, by {opened['command']}"
 

@@ -166,6 +166,7 @@ def test_one_tenants_hang_is_shared_only_once_another_tenant_waits(world):
     assert world.rig.browser("second").get("/healthz").status_code == 503
     ok(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:])
     assert [lease.tenant for lease in world.desk.reserve(20)] == ["zenith"]
+    assert "incident" not in severities(world).values()
 
 
 def test_command_for_a_stopped_sequence_also_enables_its_destination(world):

@@ -170,13 +170,17 @@ class _Survey:
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
                 describe = partial(wording.failing, group.subject, group.cause, group.recover_command)
                 severity, scope = (
-                    WARNING if group.paused else INCIDENT,
+                    WARNING if self._is_paused(group) else INCIDENT,
                     CauseScope(group.kind.value, group.name, group.tenant),
                 )
                 cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
                 self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example)
         self._add_failing_destinations(failures, groups)
         return report.complete
+
+    def _is_paused(self, group: FailureGroup) -> bool:
+        paused = [entry for entry in group.top_tenants if Gate(GateKind.TENANT, entry.tenant) in self._finder.pauses]
+        return group.paused or len(paused) == group.tenant_count
 
     def _add_limited_tenants(self, groups: list[FailureGroup]) -> None:
         """Add the limits of stuck tenants, which are found sooner than others, and in a backlog of any size."""
