@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.hangs import STALL_S, AttemptActivity, AttemptSample, assess
@@ -188,7 +189,9 @@ class HangMonitor:
                 to_text("dlv", entry.lease.delivery_id),
                 handler,
                 live_location(stack) or "an unknown line",
-                current_hints().apply(end_command(handler)),
+                current_hints().apply(
+                    end_command(handler, None if entry.lease.tenant == DEFAULT_TENANT else entry.lease.tenant)
+                ),
             )
         is_idle = activity in (AttemptActivity.STALLED, AttemptActivity.HUNG)
         active_us = int(observation.active_s * 1e6) if is_idle else 0
