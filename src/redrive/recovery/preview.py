@@ -40,6 +40,7 @@ from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
+from redrive.recovery.order_warnings import OrderWarnings
 
 MAX_PLAN_SIZE: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
@@ -186,6 +187,8 @@ class PlanPreview(Record):
     """Number of eligible deliveries that only an admin can replay again if this replay fails."""
     admin_command: str | None = field(default=None, kw_only=True)
     """The command with which an admin replays the deliveries excluded as ``generations_spent``, if there are any."""
+    order_warnings: tuple[str, ...] = field(default=(), kw_only=True)
+    """Warnings about deliveries that would run out of the order of their sequence."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -344,6 +347,7 @@ class PreviewBuilder:
         self.spent_ids: list[str] = []
         """IDs of the deliveries that have reached the replay limit, up to one more than a command lists."""
         self.generations_needed = 0
+        self.order_warnings = OrderWarnings()
         self.counts: dict[tuple[str, str], Counter[str]] = {}
         self.exclusions: Counter[ExclusionReason] = Counter()
         self.ambiguities: Counter[str] = Counter()
@@ -481,6 +485,7 @@ class PreviewBuilder:
             retryable=self.retryable,
             retryable_left_out=self.retryable_left_out,
             last_replay=self.last_replay,
+            order_warnings=tuple(self.order_warnings.texts(self.tx)),
             admin_command=self._admin_command() if self.spent_ids else None,
         )
 
@@ -533,6 +538,8 @@ class PreviewBuilder:
         )
         group_counts = self.counts.setdefault((dead_letter.destination, dead_letter.category), Counter())
         group_counts["matches"] += 1
+        if dead_letter.sequence is not None:
+            self.order_warnings.add(seq, dead_letter, exclusion)
         if exclusion is not None:
             self._add_excluded(dead_letter, exclusion, facts.generation, retryable=retryable)
             return

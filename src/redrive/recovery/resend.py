@@ -36,6 +36,7 @@ from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tx import Tx
 from redrive.recovery.copy_order import sort_original_ids
 from redrive.recovery.obstacles import ReleaseCandidate
+from redrive.recovery.order_warnings import RESEND_WARNING
 from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
@@ -236,6 +237,7 @@ def build_preview(
         destinations=tuple(sorted({targets.rows[destination].name for destination, _ in included})),
         event_types=tuple(sorted({event_type for _, event_type in matched}))[:MAX_LISTED],
         copies=copies,
+        order_warnings=(RESEND_WARNING,) if any(match.has_sequence for match in ordered) else (),
     )
 
 

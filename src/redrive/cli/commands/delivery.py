@@ -27,6 +27,7 @@ from redrive.cli.filters import (
     with_destination_name,
 )
 from redrive.cli.output import escape_controls, format_ago, format_time, format_utc, verbatim
+from redrive.cli.pending_replays import warn_of_pending_replays
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
@@ -36,6 +37,7 @@ from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import ExplanationInput, last_result, request_count
 from redrive.insight.reasons import StateReason
 from redrive.ledger.limits.pauses import ActivePauses
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, PauseView
 
 group = typer.Typer(help="List, retry, resend, hold or cancel deliveries.", no_args_is_help=True)
@@ -319,6 +321,8 @@ def cancel_selection(
         return cancel(session, delivery[0], reason, yes)
     bulk = session.backend().bulk
     preview = bulk.preview_cancel(selection, actor=session.actor)
+    if session.out.is_table and isinstance(selection, DeliveryFilter):
+        warn_of_pending_replays(session, selection)
     apply = partial(bulk.cancel, selection, actor=session.actor, seen=preview)
     return confirm_and_apply(session, preview, apply, reason, yes=yes)
 

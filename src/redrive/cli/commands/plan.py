@@ -170,6 +170,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         retryable=preview.get("retryable", 0),
         last_replay=preview.get("last_replay", 0),
         admin_command=preview.get("admin_command"),
+        order_warnings=preview.get("order_warnings", ()),
     )
     return 0
 

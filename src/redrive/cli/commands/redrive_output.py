@@ -277,11 +277,22 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
         is_change = evidence.name not in (CELERY_SENDER, ORIGIN_DEPTH)
         output.note(f"since they were dead-lettered: {evidence.text}" if is_change else evidence.text)
     show_replay_notes(
-        session, retryable=found.retryable, last_replay=found.last_replay, admin_command=found.admin_command
+        session,
+        retryable=found.retryable,
+        last_replay=found.last_replay,
+        admin_command=found.admin_command,
+        order_warnings=found.order_warnings,
     )
 
 
-def show_replay_notes(session: CliSession, *, retryable: int, last_replay: int, admin_command: str | None) -> None:
+def show_replay_notes(
+    session: CliSession,
+    *,
+    retryable: int,
+    last_replay: int,
+    admin_command: str | None,
+    order_warnings: Sequence[str] = (),
+) -> None:
     """Print the notes that end a preview or a saved plan. The arguments are fields of ``PlanPreview``."""
     if retryable:
         session.out.note(f"included: {retryable_text(retryable)}")
@@ -289,6 +300,8 @@ def show_replay_notes(session: CliSession, *, retryable: int, last_replay: int, 
         session.out.note(f"to allow one more replay, an admin can run: {admin_command}")
     if last_replay:
         session.out.warn(f"last replay: {last_replay_text(last_replay)}")
+    for warning in order_warnings:
+        session.out.warn(f"order: {warning}")
 
 
 def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
@@ -413,6 +426,8 @@ def show_report(session: CliSession, view: RedriveView) -> None:
         place = f" at {group.location}" if group.location else ""
         message = f": {group.message}" if group.message else ""
         output.line(verbatim(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}"))
+    if view.may_resume(now):
+        _show_order_after_halt(session, view)
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note(
@@ -429,6 +444,20 @@ def show_report(session: CliSession, view: RedriveView) -> None:
         output.note(
             "its approval has expired; create a new plan for the rest, and end this one: redrive replay end "
             f"{view.id} --reason ..."
+        )
+
+
+def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
+    """Say that resuming passes the sequenced dead letters that failed again, judging by the newest page of them."""
+    from redrive.ledger.queries.criteria import DeadLetterFilter
+
+    if not view.failed or view.has_imports or view.creates_deliveries:
+        return
+    failed = session.operations.dead_letters(DeadLetterFilter(redrive=view.id)).items
+    if any(dead_letter.sequence is not None for dead_letter in failed):
+        session.out.note(
+            'order: unless a sequence uses on_dead="block", its later deliveries will pass those that failed again; '
+            f"to keep the order, replay those first: redrive replay --redrive {view.id} --reason ..."
         )
 
 

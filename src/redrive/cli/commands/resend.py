@@ -107,6 +107,8 @@ def resend(
     status = 5 if reason is not None and preview.left_out.keys() - expected_exclusions else 0
     if session.out.is_table:
         show_resend(session, preview.as_dict(), replay_pacing.rate, backfill=backfill)
+        for warning in preview.order_warnings:
+            session.out.warn(f"order: {warning}")
         if preview.selected and (include_received or doubts_settled):
             session.out.warn("the receiver may already have these events; each gets a new webhook-id")
     if reason is None or not preview.selected:

@@ -309,7 +309,11 @@ def _render_preview(
             ),
             *preflight_checks(visit, shown_preview, needs_approval),
         ],
-        replay_notes=replay_notes(retryable=shown_preview.retryable, last_replay=shown_preview.last_replay),
+        replay_notes=replay_notes(
+            retryable=shown_preview.retryable,
+            last_replay=shown_preview.last_replay,
+            order_warnings=shown_preview.order_warnings,
+        ),
         search_box=None if selected.deliveries else SEARCH.box(visit),
         later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming
         kept=blockers[0] if blockers and not current_preview.selected else None,  # why nothing can be replayed

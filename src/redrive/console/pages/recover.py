@@ -165,7 +165,9 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
             (count, cause, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in replay.left_out.items()
         ],
         checks=checks,
-        replay_notes=replay_notes(retryable=replay.retryable, last_replay=widest.replay.last_replay),
+        replay_notes=replay_notes(
+            retryable=replay.retryable, last_replay=widest.replay.last_replay, order_warnings=replay.order_warnings
+        ),
         options=[*options(visit, filters.filter_params(visit)), *(["--include-retryable"] if replay.retryable else [])],
     )
 

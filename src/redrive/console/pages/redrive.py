@@ -108,7 +108,9 @@ def show(visit: UserContext) -> Response:
             view.shown.get("retryable", 0),
         ),
         replay_notes=replay_notes(
-            retryable=view.shown.get("retryable", 0), last_replay=view.shown.get("last_replay", 0)
+            retryable=view.shown.get("retryable", 0),
+            last_replay=view.shown.get("last_replay", 0),
+            order_warnings=view.shown.get("order_warnings", ()),
         ),
         reasons=reasons,
         errors=visit.app.releases.errors(view.id, actor=visit.actor) if view.failed else (),

@@ -118,12 +118,12 @@ def check_duplicate_risk(
     return PreflightCheck("unsure", "warn", f"{unknown_count - error_count:,} may be processed twice", message)
 
 
-def replay_notes(*, retryable: int, last_replay: int) -> list[PreflightCheck]:
+def replay_notes(*, retryable: int, last_replay: int, order_warnings: Sequence[str] = ()) -> list[PreflightCheck]:
     """Return the notes to show beside the button that confirms a replay, given these fields of its preview."""
     notes = [PreflightCheck("retry", "off", "Retryable jobs included", retryable_text(retryable))] if retryable else []
     if last_replay:
         notes.append(PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay)))
-    return notes
+    return notes + [PreflightCheck("warn", "warn", "Sequence order", warning) for warning in order_warnings]
 
 
 def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:

@@ -106,3 +106,26 @@ SELECT j.value, (SELECT count(*) FROM (
   SELECT 1 FROM (SELECT q.seq FROM order_queue q WHERE q.key_id = j.value ORDER BY q.place DESC LIMIT ?2) AS q
   WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = q.seq) = 0) AS waiting)
 FROM json_each(?1) j
+
+-- name: sequence_overtaken (postgres)
+-- Count the deliveries that precede the latest success of their sequence. $1 seqs $2 members to read per sequence
+WITH chosen AS MATERIALIZED (
+  SELECT key_id, place FROM {schema}.order_member WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 1
+), latest AS MATERIALIZED (
+  SELECT k.key_id, (
+    SELECT max(n.place) FROM (
+      SELECT m.seq, m.place FROM {schema}.order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT $2::bigint) n
+    WHERE (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = n.seq) IN (2, 3)) AS place
+  FROM (SELECT DISTINCT key_id FROM chosen) k)
+SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place
+
+-- name: sequence_overtaken (sqlite)
+WITH chosen AS MATERIALIZED (
+  SELECT key_id, place FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
+), latest AS MATERIALIZED (
+  SELECT k.key_id, (
+    SELECT max(n.place) FROM (
+      SELECT m.seq, m.place FROM order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT ?2) n
+    WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = n.seq) IN (2, 3)) AS place
+  FROM (SELECT DISTINCT key_id FROM chosen) k)
+SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place
