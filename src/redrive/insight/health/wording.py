@@ -169,7 +169,11 @@ def awaits_replay(subject: str, replay: RedriveView) -> Wording:
     summary, alternative = f"{subject} for replay {replay.id}", "end the replay to let newer deliveries go first, or"
     if replay.state is ReplayState.HALTED:
         command = f"redrive replay resume {replay.id} --reason fixed"
-        return Wording(f"{summary}, which is halted", f"{alternative} resume it", command)
+        remedy = f"{alternative} resume it"
+        if replay.progress.failed:
+            retry = f"redrive replay --redrive {replay.id} --include-retryable --reason fixed"
+            remedy = f"to keep the order, first replay its failed deliveries ({retry}), then resume it"
+        return Wording(f"{summary}, which is halted", remedy, command)
     if replay.awaits_approval:
         command = f"redrive replay approve {replay.id} --reason checked"
         return Wording(f"{summary}, which needs approval", f"{alternative} have a second person approve it", command)

@@ -25,6 +25,7 @@ _PAGES: Final = 25
 """Maximum pages of blocked items that one transaction passes over."""
 _REVIEW_PAGES: Final = 5
 """Maximum pages of previously blocked items that one transaction checks again."""
+_SHORT_PAGES: Final = 2
 _MAX_SCANS: Final = 64
 _PLACE: Final = 2**64
 """An item's rank is its place in its sequence times this, plus its number. That needs less memory than a tuple."""
@@ -160,11 +161,12 @@ class _ItemPicker:
     def review_passed_over(self) -> None:
         """Add the items that are no longer blocked, and forget those that another process has released."""
         lines, blocked = self.state.passed_over, set[_Line]()
-        for _ in range(_REVIEW_PAGES):
-            page = list(islice((line for line in lines if line not in blocked and not self._avoids(line)), _PAGE))
+        for page_number in range(_SHORT_PAGES + _REVIEW_PAGES):
+            size = self._page_size(page_number)
+            page = list(islice((line for line in lines if line not in blocked and not self._avoids(line)), size))
             if not page or self._is_full():
                 return
-            depth = max(2, _PAGE // len(page))
+            depth = size // len(page) if page_number < _SHORT_PAGES else max(2, _PAGE // len(page))
             turns = self._read_turns([rank % _PLACE for line in page for rank in lines[line][:depth]])
             for line in page:
                 if self._is_full():
@@ -183,8 +185,9 @@ class _ItemPicker:
 
     def read_on(self) -> bool:
         """Add items that have not been read before, and return whether none is left."""
-        state, statement, size = self.state, sql(f"{self.view.statement_prefix}_next"), self.limit
-        for _ in range(_PAGES):
+        state, statement = self.state, sql(f"{self.view.statement_prefix}_next")
+        for page_number in range(_SHORT_PAGES + _PAGES):
+            size = self._page_size(page_number) if page_number else self.limit
             if self._is_full():
                 break
             rows = [ReleaseCandidate(*row) for row in self.tx.rows(statement, (self.view.number, state.after, size))]
@@ -200,8 +203,11 @@ class _ItemPicker:
                     insort(state.passed_over.setdefault(line, []), turn.place * _PLACE + row.number)
             if len(rows) < size:
                 return True
-            size = _PAGE
         return False
+
+    def _page_size(self, page_number: int) -> int:
+        """Read little more than the batch still needs, until that has failed to fill it."""
+        return min(_PAGE, 2 * (self.limit - len(self.items)) + 10) if page_number < _SHORT_PAGES else _PAGE
 
     def _is_full(self) -> bool:
         return len(self.items) == self.limit
