@@ -52,7 +52,7 @@ class RowDetails:
 def check_arguments_option(session: CliSession, arguments: bool) -> None:
     """Raise :class:`InvalidInput` if ``--arguments`` is combined with JSON output."""
     if arguments and not session.out.is_table:
-        hint = "for whole payloads, use redrive show ID --payload, or redrive dead export --file PATH"
+        hint = "for whole payloads, use redrive show ID --payload"
         raise InvalidInput("--arguments requires table output", param="arguments", hint=hint)
 
 

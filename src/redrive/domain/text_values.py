@@ -18,13 +18,17 @@ def as_text(value: object) -> str:
     raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
 
 
-def with_text_values(value: object, parents: tuple[int, ...] = ()) -> object:
+def with_text_values(value: object, parents: tuple[object, ...] = ()) -> object:
     """Return a copy of a payload with such values as strings. Anything invalid is left for the encoder to report."""
     if isinstance(value, date | time | UUID | Decimal):
         return as_text(value)
-    if not isinstance(value, dict | list | tuple) or id(value) in parents or len(parents) > MAX_DEPTH:
+    if (
+        not isinstance(value, dict | list | tuple)
+        or any(value is parent for parent in parents)
+        or len(parents) > MAX_DEPTH
+    ):
         return value
-    parents = (*parents, id(value))
+    parents = (*parents, value)
     if isinstance(value, dict):
         return {key: with_text_values(item, parents) for key, item in value.items()}
     return [with_text_values(item, parents) for item in value]

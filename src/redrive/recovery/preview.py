@@ -206,7 +206,7 @@ class PlanPreview(Record):
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable summary, without ``letters`` and ``died``."""
-        summary = Record.as_dict(self)
+        summary = Record.as_dict(replace(self, letters=()))
         del summary["letters"], summary["died"]
         return {**summary, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
 
@@ -536,7 +536,8 @@ class PreviewBuilder:
             doubts_settled=self.selection.doubts_settled or include_as_retry,
             most=self.selection.generations,
         )
-        group_counts = self.counts.setdefault((dead_letter.destination, dead_letter.category), Counter())
+        group = dead_letter.destination, dead_letter.category
+        group_counts = self.counts.get(group) or self.counts.setdefault(group, Counter())
         group_counts["matches"] += 1
         if dead_letter.sequence is not None:
             self.order_warnings.add(seq, dead_letter, exclusion)

@@ -7,6 +7,7 @@ WHERE batch = ANY (ARRAY(SELECT m.batch FROM {schema}.batch_member m WHERE m.seq
 ORDER BY batch FOR SHARE
 
 -- name: withdrawal_facts (postgres)
+-- Jobs with neither a batch nor a destination may be omitted.
 -- For each delivery: whether a batch's cancellation covers it (see batch_cancellable), its webhook destination's name,
 -- the filters if that is a customer's endpoint, and its event type. $1 seqs
 SELECT d.seq,
@@ -19,6 +20,7 @@ SELECT d.seq,
        (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq)
 FROM unnest($1::text::bigint[]) AS j (value)
 CROSS JOIN LATERAL (SELECT d.seq, d.destination, d.event_seq FROM {schema}.delivery d WHERE d.seq = j.value OFFSET 0) d
+WHERE d.destination <> '' OR (SELECT m.seq FROM {schema}.batch_member m WHERE m.seq = d.seq LIMIT 1) IS NOT NULL
 
 -- name: withdrawal_facts (sqlite)
 SELECT d.seq,
