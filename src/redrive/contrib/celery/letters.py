@@ -20,7 +20,7 @@ from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import insert_dead_letters
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.messages import decode_payload, from_stored, to_stored
-from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskSuccess
+from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskMessage, TaskReport, TaskSuccess
 from redrive.domain.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.ordering import key_name
 from redrive.domain.outcome import Category
@@ -37,6 +37,17 @@ _log = logging.getLogger("redrive.celery")
 TenantFunction = Callable[[FailedTask], str | int | uuid.UUID | None]
 _ACTOR: Final = "celery"
 _DEFAULT_TENANT: Final = "default"
+
+
+def to_result(
+    report: TaskReport, queue: QueueSettings, tenant: TenantFunction | None
+) -> BrokerDeadLetter | TaskSuccess:
+    """Describe a report for storage. The result contains no decoded arguments."""
+    if isinstance(report, TaskFailure):
+        return to_dead_letter(report, queue, tenant)
+    if report.message is None:
+        return report
+    return report._replace(tenant=_find_tenant(report.message, tenant) if tenant else _DEFAULT_TENANT, message=None)
 
 
 def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFunction | None) -> BrokerDeadLetter:
@@ -103,7 +114,7 @@ def _is_chord_member(message: QueueMessage) -> bool:
     return bool(payload and payload[2] and payload[2].get("chord"))
 
 
-def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:
+def _find_tenant(failure: TaskMessage, tenant: TenantFunction) -> str:
     """Call the application's function. If it fails, use the default tenant rather than lose the dead letter."""
     try:
         payload = failure.payload if failure.body is None else decode_payload(failure.body)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from types import CodeType
 from typing import Any, NamedTuple
 
@@ -37,26 +37,22 @@ class TaskRoute(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class TaskFailure:
-    """A task's final failure, as observed in the worker's main process.
+class TaskMessage:
+    """A task's message, as it arrived in the worker's main process.
 
     Attributes:
         name: The task's name.
         id: The task ID.
-        headers: The headers of Celery's message protocol 2.
+        headers: The message's headers.
         properties: The message's AMQP properties.
         content_type: The content type with which the message was sent.
-        body: The body, if it is JSON in message protocol 2.
-        payload: For any other body, the args, kwargs and workflow that Celery decoded. None if it decoded nothing.
+        body: The body, still serialized and compressed. None if the task has opted out of capture.
+        payload: The args, kwargs and workflow that Celery decoded, if any. They are never stored.
         route: The queue from which the task came.
-        error: Name of the exception class.
-        message: The exception's redacted message.
-        traceback: The formatted traceback.
-        code: The task's function, if it is known.
-        package: The top-level package that defines the task.
-        at: Time of the failure, in microseconds UTC.
-        size: Approximate size in bytes.
-        report_id: Identifies this failure, so that storing it again creates no second dead letter.
+        content_encoding: The content encoding with which the message was sent.
+        body_headers: The headers that message protocol 1 has in its body, such as ``expires``.
+        is_redelivered: Whether the broker may have delivered the message before.
+        received_at: Time of the message's arrival, in microseconds UTC.
     """
 
     name: str
@@ -67,6 +63,28 @@ class TaskFailure:
     body: bytes | None
     payload: Any
     route: TaskRoute
+    _: KW_ONLY
+    content_encoding: str | None = "utf-8"
+    body_headers: Mapping[str, Any] = field(default_factory=dict)
+    is_redelivered: bool = False
+    received_at: int | None = None
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class TaskFailure(TaskMessage):
+    """A task's message and its final failure.
+
+    Attributes:
+        error: Name of the exception class.
+        message: The exception's redacted message.
+        traceback: The formatted traceback.
+        code: The task's function, if it is known.
+        package: The top-level package that defines the task.
+        at: Time of the failure, in microseconds UTC.
+        size: Approximate size in bytes.
+        report_id: Identifies this failure, so that storing it again creates no second dead letter.
+    """
+
     error: str
     message: str | None
     traceback: str
@@ -78,12 +96,27 @@ class TaskFailure:
 
 
 class TaskSuccess(NamedTuple):
-    """The success of a replayed task. ``delivery_id`` is that of the dead letter that was replayed."""
+    """The success of a task that may have a dead letter.
+
+    Attributes:
+        name: The task's name.
+        id: The task ID.
+        delivery_id: The delivery that replayed the task, if any.
+        size: Approximate size in bytes.
+        at: Time of the success, in microseconds UTC.
+        tenant: The tenant that the task would get if it failed.
+        fingerprint: Identifies the task across its runs.
+        message: The task's message, until ``tenant`` and ``fingerprint`` have been derived from it.
+    """
 
     name: str
     id: str
-    delivery_id: bytes
+    delivery_id: bytes | None
     size: int = 0
+    at: int | None = None
+    tenant: str = "default"
+    fingerprint: str | None = None
+    message: TaskMessage | None = None
 
 
 TaskReport = TaskFailure | TaskSuccess
