@@ -70,11 +70,13 @@ def replay_all(app: Redrive) -> RedriveView:
 
 @pytest.mark.slow
 def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(rabbit: Rabbit, app: Redrive) -> None:
-    bodies = [b"\xff\x00binary", b"twin", b"twin"]
+    bodies = [b"\xff\x00binary", b"twin", b"other work"]
     headers = {"task": "<b>charge</b>", "id": "1", "price": 1766622000.123, "nested": {"list": [1, "two"]}}
-    rabbit.fail(bodies, application_headers={**headers, "CC": ["order.copy"]}, correlation_id="c1", priority=3)
+    rabbit.fail(
+        [*bodies, b"twin"], application_headers={**headers, "CC": ["order.copy"]}, correlation_id="c1", priority=3
+    )
     configure(orders=rabbit.table(watch="1s"))
-    assert import_letters("--dry-run")["depth"] == 3
+    assert import_letters("--dry-run")["depth"] == 4
     assert stored_bodies() == []
     assert "imported 3 " in ok("dead", "import", "orders").out
     assert rabbit.depth(rabbit.dead) == 0

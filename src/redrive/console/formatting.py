@@ -113,6 +113,10 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "No running worker can send Celery tasks",
         "Run redrive worker --app MODULE:ATTR, with the module that calls capture()",
     ),
+    ExclusionReason.DUPLICATE: (
+        "Duplicate of a task or job that is replayed once, through another dead letter",
+        "Discard any that remain after that replay",
+    ),
     ExclusionReason.MAY_BE_QUEUED: (
         "The task's last replay may still be in Celery's queue, so it could run twice",
         "Wait until Celery has drained the queue, then replay each remaining task from its own page",

@@ -66,6 +66,8 @@ class ExclusionReason(enum.StrEnum):
     """An earlier replay of the Celery task has no result, and may still run. To replay it anyway, select it by ID."""
     BATCH_CANCELLED = "batch_cancelled"
     """The job is a member of a batch that was cancelled."""
+    DUPLICATE = "duplicate"
+    """The Celery task or BullMQ job is, or was, replayed through another of its dead letters."""
 
 
 class ReplayEligibility(NamedTuple):

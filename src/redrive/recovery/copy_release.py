@@ -15,6 +15,7 @@ from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
+from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import sql
@@ -43,18 +44,22 @@ def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence
     """Enqueue a copy for each item that is still eligible, and return the count."""
     originals = {item.number: message_copies.find_original(tx, item.original or "") for item in items}
     dead_letters = [original.open_dead_letter for original in originals.values() if original]
+    lock_queues(tx, (original.destination for original in originals.values() if original))
     still_open = {
         status.letter
         for status in redrives.lock_dead_letters(tx, [number for number in dead_letters if number is not None])
         if status.letter_state == DeadLetterState.OPEN
     }
     queues, in_flight, created = foreign_letters.queues(tx), message_copies.in_flight(tx, view.number), []
+    duplicates = close_duplicates(tx, now, [original.seq for original in originals.values() if original])
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for item in items:
         original = originals[item.number]
         if original is not None and original.open_dead_letter not in still_open:
             original = original._replace(open_dead_letter=None)
         reason = ExclusionReason.ELSEWHERE.value if item.original in in_flight else find_skip_reason(view, original)
+        if reason is None and original is not None and original.seq in duplicates:
+            reason = ExclusionReason.DUPLICATE.value
         if reason is not None or original is None:
             tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", reason, at, 0))
             continue

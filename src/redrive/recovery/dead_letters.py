@@ -26,6 +26,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
+from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -304,6 +305,13 @@ class DeadLetters:
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any, actor: str) -> str:
         if original := message_copies.find_original(tx, view.id):
+            lock_queues(tx, [original.destination])
+            if close_duplicates(tx, now, [original.seq]):
+                raise Conflict(
+                    f"the task of {view.id} was already replayed through another delivery",
+                    param="id",
+                    hint=f"close it: redrive dead discard {view.id} --reason duplicate",
+                )
             return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
         predecessor = load_predecessor(tx, timeline.resolve_seq(tx, view.id))

@@ -34,7 +34,7 @@ from redrive.ledger.queries.criteria import (
 from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
-from redrive.ledger.tables import destinations, foreign_letters, message_copies, redrives
+from redrive.ledger.tables import destinations, foreign_letters, foreign_tasks, message_copies, redrives
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
@@ -189,6 +189,8 @@ class PlanPreview(Record):
     """The command with which an admin replays the deliveries excluded as ``generations_spent``, if there are any."""
     order_warnings: tuple[str, ...] = field(default=(), kw_only=True)
     """Warnings about deliveries that would run out of the order of their sequence."""
+    chord_members: int = field(default=0, kw_only=True)
+    """Number of eligible Celery tasks that belong to a chord, whose callback does not run after a replay."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -339,6 +341,13 @@ class PreviewBuilder:
         """IDs of the imported messages that another plan resends, or replays to another queue."""
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
+        self.task_keys: dict[int, str] = {}
+        """The task keys of the current page's dead letters that may have duplicates, by seq."""
+        self.duplicate_seqs: set[int] = set()
+        """Seqs of the current page whose tasks are left to another replay."""
+        self.selected_tasks: set[str] = set()
+        self.chord_seqs: set[int] = set()
+        self.chord_members = 0
         self.withdrawn: dict[int, ExclusionReason] = {}
         """The withdrawn deliveries of the current page, by seq."""
         self.only_raised: set[int] = set()
@@ -399,6 +408,7 @@ class PreviewBuilder:
         self.imported = foreign_letters.find(
             self.tx, [seq for seq, dead_letter in page if dead_letter.destination in self.queues]
         )
+        self._load_tasks()
         self.only_raised = {seq for seq, dead_letter in page if dead_letter.ambiguity == Ambiguity.EXCEPTION}
         if self.only_raised:
             not_retried = self.tx.rows(sql("redrive_not_retried"), (int_array(self.tx, self.only_raised),))
@@ -409,6 +419,21 @@ class PreviewBuilder:
             self._add_dead_letter(
                 seq, dead_letter, replay_counts.get(seq, dead_letter.generation), elsewhere=seq in claimed_seqs
             )
+
+    def _load_tasks(self) -> None:
+        """Find the duplicates and chord members among the current page's imported messages."""
+        self.chord_seqs = foreign_tasks.chord_members(self.tx, self.imported)
+        tasks = foreign_tasks.shared_histories(self.tx, self.imported)
+        self.task_keys = {seq: task.key for seq, task in tasks.items()}
+        keys = {letter.seq: task.key for task in tasks.values() for letter in task.open_letters}
+        planned = redrives.other_replays(self.tx, self.now, self.ignored_replay, keys) if keys else []
+        planned_keys = {keys[seq] for seq, _, _ in planned}
+        self.duplicate_seqs = {
+            seq
+            for seq, task in tasks.items()
+            for letter in task.letters
+            if letter.seq == seq and (task.key in planned_keys or task.is_replayed_elsewhere(letter))
+        }
 
     def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
         """Count earlier replays of the deliveries that may have reached the replay limit, or their last replay.
@@ -486,6 +511,7 @@ class PreviewBuilder:
             retryable_left_out=self.retryable_left_out,
             last_replay=self.last_replay,
             order_warnings=tuple(self.order_warnings.texts(self.tx)),
+            chord_members=self.chord_members,
             admin_command=self._admin_command() if self.spent_ids else None,
         )
 
@@ -527,6 +553,8 @@ class PreviewBuilder:
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, dead_letter, imported)
+            if seq in self.duplicate_seqs or self.task_keys.get(seq) in self.selected_tasks:
+                facts = facts._replace(obstacle=ExclusionReason.DUPLICATE)
         facts = self._adjust(facts, seq, dead_letter)
         retryable = is_retryable(facts, policy)
         include_as_retry = retryable and self.selection.include_retryable
@@ -544,6 +572,9 @@ class PreviewBuilder:
         if exclusion is not None:
             self._add_excluded(dead_letter, exclusion, facts.generation, retryable=retryable)
             return
+        if seq in self.task_keys:
+            self.selected_tasks.add(self.task_keys[seq])
+        self.chord_members += seq in self.chord_seqs
         self.retryable += include_as_retry
         self.last_replay += facts.generation + 1 >= MAX_GENERATIONS
         in_doubt = dead_letter.ambiguous

@@ -11,6 +11,12 @@ def retryable_text(count: int) -> str:
     return f"{jobs} own policy retries; like a retry, the replay repeats any steps before the exception"
 
 
+def chord_text(count: int) -> str:
+    """Warn that replaying the members of a Celery chord does not complete the chord."""
+    subject = "1 task belongs" if count == 1 else f"{count:,} tasks belong"
+    return f"{subject} to a Celery chord, whose callback does not run after a replay; run the callback yourself"
+
+
 def last_replay_text(count: int) -> str:
     """Warn that a replay is the last one that ``count`` deliveries can get without an admin."""
     deliveries = "1 delivery" if count == 1 else f"{count:,} deliveries"

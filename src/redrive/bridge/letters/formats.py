@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -15,6 +14,7 @@ from redrive.bridge.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.identity import from_text
 from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
+from redrive.domain.task_identity import unwrap_celery_task
 from redrive.errors import InvalidInput, PayloadTooLarge
 from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN as UNKNOWN_ORIGIN
 
@@ -52,6 +52,9 @@ class BrokerDeadLetter:
         group: The SQS message group ID.
         tenant: The tenant that owns the dead letter.
         summary: The line for the timeline, if the origin and reason do not describe the failure.
+        in_chord: Whether the task is a member of a Celery chord.
+        started_at: When the worker received the failed run, in microseconds UTC.
+        is_rerun: Whether the broker had already delivered the task's message to a worker.
     """
 
     payload: bytes = field(repr=False)
@@ -71,6 +74,9 @@ class BrokerDeadLetter:
     group: str | None = None
     tenant: str = "default"
     summary: str | None = None
+    in_chord: bool = False
+    started_at: int | None = None
+    is_rerun: bool = False
 
 
 def read(kind: str, received: ReceivedMessage, topology: Topology | None = None) -> BrokerDeadLetter:
@@ -89,16 +95,15 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
             origin["routing_key"] = routing_key
         message = replace(message, origin=origin)
     evidence = read_evidence(kind, received)
-    job: Mapping[str, Any]
+    task = None if kind == "bullmq" else unwrap_celery_task(message)
+    job: Mapping[str, Any] = {} if task is None else task.headers
     if kind == "bullmq":
         job_id = _sha256(repr((origin["job_id"], origin["timestamp"])).encode())
         job = {"id": job_id, "task": message.headers.get("name")}
         foreign_id, reason = f"{job_id}:{origin['finished_on']}", Category.JOB_FAILED
     elif kind == "sqs":
-        job = _celery_task(_kombu_headers(message.body))
         foreign_id, reason = str(received.id), Category.DELIVERY_LIMIT if moved_by_sqs else Category.UNSPECIFIED
     else:
-        job = _celery_task(message.headers)
         foreign_id = _content_hash(message)
         reason = _RABBITMQ_REASONS.get(_death_reason(message.headers, origin.get("queue")), Category.UNSPECIFIED)
     if not job and evidence.actor:
@@ -119,6 +124,7 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
         failure=evidence.failure,
         key=evidence.key if kind == "bullmq" else to_label(job.get("id")) or evidence.key,
         group=to_label(message.group),
+        in_chord=task is not None and _is_chord_member(task),
     )
 
 
@@ -137,17 +143,12 @@ def _content_hash(message: QueueMessage) -> str:
     return _sha256(encode(replace(message, headers=headers)))
 
 
-def _celery_task(headers: Any) -> Mapping[str, Any]:
-    """Return the headers if they describe a Celery task (message protocol 2), otherwise nothing."""
-    return headers if isinstance(headers, Mapping) and "task" in headers and "id" in headers else {}
-
-
-def _kombu_headers(body: bytes) -> Any:
-    """Return the headers of the JSON envelope that Celery sends to SQS, by default in base64."""
+def _is_chord_member(task: QueueMessage) -> bool:
+    """Return whether a task's body is JSON that names a chord's callback."""
     try:
-        return json.loads(body if body.startswith(b"{") else b64decode(body, validate=True))["headers"]
-    except (ValueError, TypeError, KeyError, RecursionError):
-        return None
+        return bool(task.headers.get("group") and json.loads(task.body)[2]["chord"])
+    except (ValueError, TypeError, LookupError, RecursionError):
+        return False
 
 
 def parse_delivery_id(value: Any) -> bytes | None:

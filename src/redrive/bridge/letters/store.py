@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
 from redrive.bridge.letters.source import DeadLetterSource
+from redrive.bridge.letters.task_failures import TaskFailureBatch
 from redrive.bridge.message import CONTENT_TYPE, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
@@ -22,11 +23,13 @@ from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import finish_waiting, insert_dead_letter, lock_state
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
+from redrive.ledger.lifecycle.task_letters import lock_queues
 from redrive.ledger.lifecycle.transitions import record_consumer_failure, record_transition
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.foreign_tasks import CHORD_NOTE, key_of
 from redrive.ledger.tables.stacks import store_stack
 from redrive.ledger.tx import Tx
 
@@ -47,6 +50,7 @@ class _PendingImport(NamedTuple):
     ordinal: int
     copy_of: _Lineage | None
     """For a possible copy, the lineage of the identical letter."""
+    task_key: str | None
 
 
 def store(
@@ -64,11 +68,15 @@ def insert_dead_letters(
 ) -> Counter[str]:
     """Store dead letters like :func:`store`, but without an audit entry."""
     prefer_index_scans(tx)
-    for queue in source.origins:
-        tx.rows(sql("foreign_queue_lock"), (queue.name,))
+    lock_queues(tx, (queue.name for queue in source.origins))
     entries = _new_entries(tx, source, letters)
+    tasks = TaskFailureBatch(tx, now, [(entry.task_key, entry.letter) for entry in entries if entry.task_key])
+    entries = [
+        entry for entry in entries if not entry.task_key or tasks.admit(entry.task_key, entry.letter, entry.queue)
+    ]
     counts = Counter(imported=len(entries), already_imported=len(letters) - len(entries))
     if not entries:
+        tasks.finish({})
         return counts
     if any(entry.letter.origin not in (entry.queue.queue, UNKNOWN_ORIGIN) for entry in entries):
         foreign_letters.save_topology(tx, source.key, replace(foreign_letters.topology(tx, source.key), shared=True))
@@ -78,7 +86,7 @@ def insert_dead_letters(
     ):
         if result.decided is not AcceptResult.CREATED:
             raise Conflict(f"a message has the key of delivery {identity.to_text('dlv', result.delivery_id)}")
-        lineage = _find_lineage(tx, source, entry) if entry.copy_of is None else entry.copy_of
+        lineage = _find_lineage(tx, source, entry, tasks) if entry.copy_of is None else entry.copy_of
         _record_import(tx, result.seq, entry, lineage)
         stored.append((result.seq, entry, lineage))
     enrol_deliveries(
@@ -96,6 +104,7 @@ def insert_dead_letters(
         counts["unknown_origin"] += entry.letter.origin != entry.queue.queue
         is_assumed = entry.letter.origin == entry.queue.queue and entry.letter.doubt is not None
         counts["assumed_origin"] += is_assumed and not entry.queue.default_origin
+    tasks.finish({entry.task_key: seq for seq, entry, _ in stored if entry.task_key})
     # In sorted order, as workers store them, so that concurrent transactions cannot deadlock.
     for stack, seq in sorted({entry.letter.failure.stack or "": seq for seq, entry, _ in stored}.items()):
         store_stack(tx, now, seq, stack or None)
@@ -123,7 +132,9 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
         copy_of = _Lineage(parent, replays) if stored_rows and dead_letter.redelivered else None
         if source.key != foreign_letters.CAPTURED and (tenant := _find_sender_tenant(tx, queue, dead_letter)):
             dead_letter = replace(dead_letter, tenant=tenant)
-        entries.append(_PendingImport(dead_letter, queue, ordinal + batch_counts[dead_letter.foreign_id], copy_of))
+        key = dead_letter.job_id and key_of(queue.name, dead_letter.origin, dead_letter.tenant, dead_letter.payload)
+        ordinal += batch_counts[dead_letter.foreign_id]
+        entries.append(_PendingImport(dead_letter, queue, ordinal, copy_of, key))
     return entries
 
 
@@ -166,7 +177,7 @@ def _to_delivery(entry: _PendingImport) -> NewDelivery:
         payload=dead_letter.payload,
         content_type=CONTENT_TYPE,
         scope=dead_letter.task,
-        key_text=dead_letter.key or key,  # for display and search only, because each failure is a new delivery
+        key_text=dead_letter.key or key,  # for display and search only, because a failed replay is a new delivery
     )
 
 
@@ -176,7 +187,7 @@ def _group_ordering(tx: Tx, group: str, lineage: _Lineage) -> Ordering:
     return earlier if earlier is not None and earlier.sequence == group else Ordering(None, group)
 
 
-def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _Lineage:
+def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport, tasks: TaskFailureBatch) -> _Lineage:
     """Find the earlier dead letter whose replay produced this message, and count the replays so far.
 
     It is matched by the ID of the delivery that published the message, then by job ID. The body is compared only if the
@@ -192,6 +203,13 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _L
         return None
 
     lineage = find_parent("foreign_parent_by_id", dead_letter.sent_as) if dead_letter.sent_as else None
+    if lineage or source.key == foreign_letters.CAPTURED:  # a captured task keeps the header through its retries
+        return lineage or _Lineage()
+    if entry.task_key and (parent := tasks.infer_parent(entry.task_key, dead_letter)):
+        return _Lineage(parent.seq, parent.replays + 1)
+    if entry.task_key:  # on SQS, self.retry() drops the header and can change the arguments
+        task = (entry.queue.name, dead_letter.job_id, dead_letter.tenant)
+        return (tasks.has_earlier_id(dead_letter) and find_parent("task_parent_in_flight", *task)) or _Lineage()
     for queue in source.origins:  # the parent can be stored under any queue that shares this dead-letter queue
         if dead_letter.job_id:
             lineage = lineage or find_parent("foreign_parent_by_job", queue.name, dead_letter.job_id)
@@ -230,10 +248,8 @@ def _record_import(tx: Tx, seq: int, entry: _PendingImport, lineage: _Lineage) -
         dead_letter.job_id,
         dead_letter.body_hash,
     )
-    tx.post(
-        sql("foreign_insert"),
-        (seq, *identifiers, dead_letter.reason, dead_letter.task, dead_letter.expires_at, *lineage, dead_letter.key),
-    )
+    details = (dead_letter.reason, dead_letter.task, dead_letter.expires_at)
+    tx.post(sql("foreign_insert"), (seq, *identifiers, *details, *lineage, dead_letter.key, entry.task_key))
 
 
 def _describe_import(tx: Tx, dead_letter: BrokerDeadLetter, lineage: _Lineage) -> str:
@@ -250,4 +266,4 @@ def _describe_import(tx: Tx, dead_letter: BrokerDeadLetter, lineage: _Lineage) -
             f"; the queue is {'unknown' if dead_letter.origin == UNKNOWN_ORIGIN else 'assumed'} "
             f"because {dead_letter.doubt}"
         )
-    return text
+    return text + CHORD_NOTE if dead_letter.in_chord else text

@@ -30,7 +30,7 @@ _NOTES: Final = {
     "failed_again": "failed again after a replay",
     "possible_copies": "may be copies from an interrupted import, so plans leave them out",
     "unknown_origin": "failed in an unknown or unconfigured queue, so plans leave them out; their timelines say why",
-    "already_imported": "had been imported before",
+    "already_imported": "had been imported before, or are further failures of an imported task",
 }
 
 

@@ -171,6 +171,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         last_replay=preview.get("last_replay", 0),
         admin_command=preview.get("admin_command"),
         order_warnings=preview.get("order_warnings", ()),
+        chord_members=preview.get("chord_members", 0),
     )
     return 0
 

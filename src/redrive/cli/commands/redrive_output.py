@@ -25,7 +25,7 @@ from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
-from redrive.recovery.preview_text import last_replay_text, retryable_text
+from redrive.recovery.preview_text import chord_text, last_replay_text, retryable_text
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
@@ -63,6 +63,10 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.NO_CELERY_SENDER: (
         "are Celery tasks that no running worker can send: run redrive worker --app MODULE:ATTR, "
         "with the module that calls capture()"
+    ),
+    ExclusionReason.DUPLICATE: (
+        "are duplicates of a task or job that is replayed once, through another dead letter: "
+        "close any that remain afterwards with redrive dead discard"
     ),
     ExclusionReason.MAY_BE_QUEUED: (
         "are Celery tasks whose last replay may still be queued, so they could run twice: "
@@ -282,6 +286,7 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
         last_replay=found.last_replay,
         admin_command=found.admin_command,
         order_warnings=found.order_warnings,
+        chord_members=found.chord_members,
     )
 
 
@@ -292,6 +297,7 @@ def show_replay_notes(
     last_replay: int,
     admin_command: str | None,
     order_warnings: Sequence[str] = (),
+    chord_members: int = 0,
 ) -> None:
     """Print the notes that end a preview or a saved plan. The arguments are fields of ``PlanPreview``."""
     if retryable:
@@ -300,6 +306,8 @@ def show_replay_notes(
         session.out.note(f"to allow one more replay, an admin can run: {admin_command}")
     if last_replay:
         session.out.warn(f"last replay: {last_replay_text(last_replay)}")
+    if chord_members:
+        session.out.warn(f"chords: {chord_text(chord_members)}")
     for warning in order_warnings:
         session.out.warn(f"order: {warning}")
 

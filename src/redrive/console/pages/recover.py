@@ -166,7 +166,10 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         ],
         checks=checks,
         replay_notes=replay_notes(
-            retryable=replay.retryable, last_replay=widest.replay.last_replay, order_warnings=replay.order_warnings
+            retryable=replay.retryable,
+            last_replay=widest.replay.last_replay,
+            order_warnings=replay.order_warnings,
+            chord_members=widest.replay.chord_members,
         ),
         options=[*options(visit, filters.filter_params(visit)), *(["--include-retryable"] if replay.retryable else [])],
     )

@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 import uuid
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from pathlib import PurePath
@@ -15,9 +16,8 @@ from typing import Final
 
 from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
 from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
-from redrive.bridge.letters.silent_tasks import close_reopened_tasks
-from redrive.bridge.letters.source import DeadLetterSource
-from redrive.bridge.letters.store import insert_dead_letters
+from redrive.bridge.letters.results import TaskCompletion
+from redrive.bridge.letters.results import store_results as store_task_results
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.messages import decode_payload, from_stored, to_stored
 from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskMessage, TaskReport, TaskSuccess
@@ -27,15 +27,11 @@ from redrive.domain.outcome import Category
 from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
 from redrive.domain.trace_text import location_in, parse_python, short_path
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.transitions import record_transition
-from redrive.ledger.statements import sql
-from redrive.ledger.tables.foreign_letters import CAPTURED, TASK_SUCCEEDED
 from redrive.ledger.tx import Tx
 from redrive.worker.error_details import application_path
 
 _log = logging.getLogger("redrive.celery")
 TenantFunction = Callable[[FailedTask], str | int | uuid.UUID | None]
-_ACTOR: Final = "celery"
 _DEFAULT_TENANT: Final = "default"
 
 
@@ -81,20 +77,26 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
 
 
 def store_results(
-    tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, results: Sequence[BrokerDeadLetter | TaskSuccess]
-) -> None:
-    """Record the queue's settings, store dead letters and record successes. Repeating the call changes nothing."""
-    watch_us = round((queue.watch or 0) * 1_000_000)
-    tx.run(sql("foreign_queue_save"), (queue.name, CAPTURED, queue.queue, int(queue.idempotent), watch_us, None, now))
-    if letters := [result for result in results if isinstance(result, BrokerDeadLetter)]:
-        insert_dead_letters(tx, now, ledger, DeadLetterSource(CAPTURED, queue, (queue,)), letters, _ACTOR)
-    close_reopened_tasks(tx, now, queue, [letter.sent_as for letter in letters if letter.sent_as], "failure")
-    for success in (result for result in results if isinstance(result, TaskSuccess)):
-        for seq, generation, fence in tx.rows(
-            sql("foreign_task_replayed"), (success.delivery_id, queue.name, to_label(success.id))
-        ):
-            record_transition(tx, now, seq, TASK_SUCCEEDED, generation, fence)
-            close_reopened_tasks(tx, now, queue, [success.delivery_id], "success")
+    tx: Tx,
+    now: int,
+    ledger: Ledger,
+    queue: QueueSettings,
+    results: Sequence[BrokerDeadLetter | TaskSuccess | TaskCompletion],
+) -> Counter[str]:
+    """Store reports with :func:`redrive.bridge.letters.results.store_results`."""
+    converted = [
+        TaskCompletion(
+            task_id=result.id,
+            delivery_id=result.delivery_id,
+            fingerprint=result.fingerprint,
+            tenant=result.tenant,
+            at=result.at,
+        )
+        if isinstance(result, TaskSuccess)
+        else result
+        for result in results
+    ]
+    return store_task_results(tx, now, ledger, queue, converted)
 
 
 def find_tenants(tenant: TenantFunction | None, message: QueueMessage) -> set[str]:

@@ -20,6 +20,8 @@ from redrive.ledger.tx import Row, Tx, int_array
 _PAGE: Final = 2000
 _HEARTBEAT_MARGIN_US: Final = DAY
 """A worker is assumed to claim nothing this long after its last heartbeat."""
+_REPORT_DELAY_US: Final = 14 * DAY
+"""A task's results are remembered at least this long, because an earlier failure may still be in the broker."""
 
 
 class RecordPurge:
@@ -29,6 +31,7 @@ class RecordPurge:
         self._ledger = ledger
         self._now = now
         self._cutoff = now - max(rules.longest, HISTORY_US)
+        self._task_cutoff = now - max(rules.longest, _REPORT_DELAY_US)
         self._chunk = chunk
         self._dry_run = dry_run
         self.counts: Counter[str] = Counter()
@@ -37,6 +40,7 @@ class RecordPurge:
     def steps(self) -> Iterator[None]:
         """Delete the records, yielding after each transaction."""
         yield from self._purge_numbered("pauses", [row[0] for row in self._read("old_pauses", self._cutoff)])
+        yield from self._purge_task_results()
         workers = {row[0] for row in self._read("old_workers", self._cutoff)}
         replays = [row[0] for row in self._read("old_replays", self._cutoff)]
         # Looking for references reads every old delivery that is still kept, so do it only once a day.
@@ -45,6 +49,11 @@ class RecordPurge:
         ):
             yield from self._purge_replays(replays)
             yield from self._purge_workers(workers)
+
+    def _purge_task_results(self) -> Iterator[None]:
+        while not self._dry_run and (self._read("task_results_oldest")[0][0] or self._now) <= self._task_cutoff:
+            self._delete("purge_task_results", self._task_cutoff, self._chunk)
+            yield
 
     def _purge_replays(self, replays: list[int]) -> Iterator[None]:
         """Delete the given replays and their items in batches, except replays that a delivery still refers to."""

@@ -30,6 +30,7 @@ _TRANSITION_TEXT: Final = {
     "interrupted": "requeued before it started, without using an attempt: {category}",
     "expired": "reached its maximum age while waiting: {category}",
     "cancel_requested": "cancel requested{by_actor}{reason_text}; the running attempt may still succeed",
+    "task_failed": "another run failed{reason_text}",
     "confirmed": "closed{by_actor}: it took effect{reason_text}",
     "withdrawn": "returned to the dead-letter queue without an attempt{by_actor}{reason_text}",
     "discarded": "closed{by_actor} without another attempt{reason_text}",

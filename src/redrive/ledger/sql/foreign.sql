@@ -48,9 +48,9 @@ PRAGMA cache_size = -4096
 -- name: foreign_insert
 -- Parameters in column order.
 INSERT INTO {schema}.foreign_letter (seq, queue, origin, foreign_id, ordinal, job_id, body_hash, reason, task,
-                                     expires_at, parent, replays, key)
+                                     expires_at, parent, replays, key, task_key)
 VALUES ($1::bigint, $2::text, $3::text, $4::text, $5::bigint, $6::text, $7::text, $8::text, $9::text, $10::bigint,
-        $11::bigint, $12::bigint, $13::text)
+        $11::bigint, $12::bigint, $13::text, $14::text)
 
 -- name: foreign_failure_insert
 -- Store the consumer's failure as an attempt. Its fence is 0, because it had no lease and uses no retry budget.
@@ -148,15 +148,6 @@ WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
   AND (SELECT s.disposition FROM {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
        WHERE f.seq = i.seq AND s.seq = i.seq
          AND f.queue NOT IN (SELECT queue FROM {schema}.foreign_queue WHERE source = 'celery')) IN (2, 3)
-
--- name: foreign_task_replayed
--- The seq, generation and fence of the captured task that a redrive-id names, unless its success is already recorded.
--- The task ID must match, because an application can copy headers to other tasks. $1 delivery_id $2 queue $3 task ID
-SELECT s.seq, s.generation, s.fence
-FROM {schema}.identity i CROSS JOIN {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
-WHERE i.delivery_id = $1::bytea AND f.seq = i.seq AND f.queue = $2::text AND coalesce(f.job_id, $3::text) = $3::text
-  AND s.seq = i.seq
-  AND NOT EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded')
 
 -- name: foreign_tasks_succeeded
 -- A replay's published Celery tasks that have succeeded and not failed again: the dead letter and the release time.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, replace
 from typing import Final, NamedTuple
 
@@ -109,7 +109,9 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
     if messages := [row for row in rows if row.size and row.reason != Category.JOB_FAILED]:
         known_queues = queues(tx)
         topologies = {name: topology(tx, known_queues[name].source) for name in {row.queue for row in messages}}
-        for row, payload in _read_payloads(tx, messages):
+        rows_by_seq = {row.seq: row for row in messages}
+        for seq, payload in read_payloads(tx, {row.seq: row.size or 0 for row in messages}):
+            row = rows_by_seq[seq]
             origin = _locate_origin(row, payload, topologies[row.queue])
             dead_letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
     return dead_letters
@@ -139,17 +141,17 @@ def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origi
     return locate_origin(message, queue_topology)
 
 
-def _read_payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
-    """Yield each row with its payload, holding a bounded number of bytes at a time."""
-    batch: dict[int, _Row] = {}
-    size = 0
-    for row in rows:
-        batch[row.seq] = row
-        size += row.size or 0
-        if size >= _READ_BYTES or row is rows[-1]:
-            for seq, payload in tx.rows(sql("foreign_payloads"), (int_array(tx, batch),)):
-                yield batch[seq], bytes(payload)
-            batch, size = {}, 0
+def read_payloads(tx: Tx, sizes: Mapping[int, int]) -> Iterator[tuple[int, bytes]]:
+    """Yield each seq in ``sizes`` with its payload, holding a bounded number of bytes at a time."""
+    batch: list[int] = []
+    batch_size = 0
+    for count, (seq, size) in enumerate(sizes.items(), 1):
+        batch.append(seq)
+        batch_size += size
+        if batch_size >= _READ_BYTES or count == len(sizes):
+            for stored_seq, payload in tx.rows(sql("foreign_payloads"), (int_array(tx, batch),)):
+                yield stored_seq, bytes(payload)
+            batch, batch_size = [], 0
 
 
 def origin_of(known: Mapping[str, ImportedQueue], name: str, origin: str) -> ImportedQueue | None:

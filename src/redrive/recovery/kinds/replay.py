@@ -7,11 +7,14 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
+from redrive.domain.recovery import ExclusionReason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.lifecycle.eligibility import find_skip_reason, find_withdrawn, skip_reasons
+from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
@@ -132,9 +135,13 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
     ) -> int:
         """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
         planned = {(row.number, row.seq) for row in rows}
+        messages = [row for row in rows if row.handler.startswith(QUEUE_PREFIX)]
+        lock_queues(tx, (row.destination for row in messages))
         locked = redrives.lock_dead_letters(tx, [row.number for row in rows])
         statuses = {status.seq: status for status in locked if (status.letter, status.seq) in planned}
         reasons = skip_reasons(tx, now, list(statuses.values()), view.number)
+        duplicates = close_duplicates(tx, now, [row.seq for row in messages if row.seq not in reasons])
+        reasons |= dict.fromkeys(duplicates, ExclusionReason.DUPLICATE.value)
         letters_by_reason: dict[str | None, list[int]] = {}
         eligible: list[DeadLetterStatus] = []
         for row in rows:

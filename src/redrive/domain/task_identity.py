@@ -1,0 +1,79 @@
+"""Decides whether two messages are the same Celery task or BullMQ job.
+
+A task ID is not enough, because applications choose and reuse IDs, and can name the tenant in a header or a queue.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from base64 import b64decode
+from collections.abc import Mapping
+from typing import Any, Final
+
+from redrive.domain.message import ID_HEADER, QueueMessage, encode
+from redrive.errors import PayloadInvalid
+
+_BULLMQ: Final = "bullmq:"
+_RUN_HEADERS: Final = frozenset(
+    {
+        *("lang", "shadow", "eta", "expires", "group", "group_index", "retries", "timelimit", "root_id", "parent_id"),
+        *("argsrepr", "kwargsrepr", "origin", "ignore_result", "replaced_task_nesting", "stamped_headers"),
+        *(ID_HEADER, "compression", "redelivered", "x-death", "x-delivery-count", "x-acquired-count"),
+        *("traceparent", "tracestate", "newrelic"),
+    }
+)
+"""Headers that Celery, brokers and tracers can change between runs of one task."""
+_RUN_HEADER_PREFIXES: Final = ("x-first-death-", "x-last-death-", "sentry-", "x-datadog-", "x-b3-")
+
+
+def fingerprint(message: QueueMessage) -> str | None:
+    """Identify the work in a stored message. Return None unless it is a BullMQ job or a complete Celery task."""
+    origin = message.origin or {}
+    if "job_id" in origin:  # BullMQ has one job per ID at a time, and a running job can change its own data
+        return _BULLMQ + repr((origin["job_id"], origin.get("timestamp")))
+    captured = origin.get("celery_message") or origin.get("celery") or {}
+    task = message if captured else unwrap_celery_task(message)
+    if task is None or not task.body:
+        return None
+    details = {
+        "route": captured.get("queue") or captured.get("routing_key"),
+        "typed_headers": captured.get("typed_headers"),
+        "body": hashlib.sha256(task.body).hexdigest(),
+    }
+    headers = {
+        name: value
+        for name, value in task.headers.items()
+        if name not in _RUN_HEADERS and not name.startswith(_RUN_HEADER_PREFIXES) and value not in (None, {})
+    }
+    try:
+        return hashlib.sha256(encode(QueueMessage(b"", headers, message.group, details))).hexdigest()
+    except PayloadInvalid:
+        return None
+
+
+def task_key(queue: str, origin: str, tenant: str, work: str | None) -> str | None:
+    """Return the key that all dead letters of one task share. ``work`` is a :func:`fingerprint`."""
+    if work is None:
+        return None
+    owner = None if work.startswith(_BULLMQ) else tenant  # a job's tenant is inferred from its changing data
+    return hashlib.sha256(json.dumps([queue, origin, owner, work]).encode()).hexdigest()[:32]
+
+
+def unwrap_celery_task(message: QueueMessage) -> QueueMessage | None:
+    """Return the Celery task (message protocol 2) that a message is, or holds in the JSON envelope used on SQS."""
+    if _names_task(message.headers):
+        return message
+    try:
+        envelope = json.loads(message.body if message.body.startswith(b"{") else b64decode(message.body, validate=True))
+        if not _names_task(envelope["headers"]):
+            return None
+        body = envelope.get("body", "").encode()
+        is_encoded = envelope.get("properties", {}).get("body_encoding") == "base64"
+        return QueueMessage(b64decode(body) if is_encoded else body, {**message.headers, **envelope["headers"]})
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        return None
+
+
+def _names_task(headers: Any) -> bool:
+    return isinstance(headers, Mapping) and "task" in headers and "id" in headers

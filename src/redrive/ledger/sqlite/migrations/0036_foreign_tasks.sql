@@ -1,0 +1,13 @@
+-- One open dead letter per Celery task or BullMQ job. Older releases keep working, and leave the new column empty.
+
+ALTER TABLE foreign_letter ADD COLUMN task_key TEXT;  -- see domain/task_identity.py
+
+-- The latest results of each task, by its workers' clocks, because reports arrive in any order.
+CREATE TABLE foreign_task (
+  task_key     TEXT NOT NULL PRIMARY KEY,
+  failed_at    INTEGER NOT NULL,  -- 0 if unknown, like the next two columns
+  owed_since   INTEGER NOT NULL,  -- a success at or after this time settles every reported failure
+  succeeded_at INTEGER NOT NULL,
+  updated_at   INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX foreign_task_by_age ON foreign_task (updated_at);
