@@ -14,6 +14,7 @@ from typing import Final
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.backpressure import backpressure, is_publishing_blocked
 from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided
+from redrive.bridge.letters.readers import open_reader
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -135,6 +136,12 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
         return replace(status, state=state, problem=error.message.removeprefix(f"queue {queue.name}: "), advice=advice)
     status = replace(status, messages=depth.ready, dead_messages=depth.dead)
+    if queue.reader is not None:  # its messages are reports, not tasks
+        status = replace(status, messages=None, dead_messages=depth.dead or None)
+        if depth.dead:
+            problem = "the broker keeps task results that could not be stored"
+            advice = f"fix the cause in the workers' logs, then run: redrive dead import {queue.name}"
+            return replace(status, state="dead_messages", problem=problem, advice=advice)
     # BullMQ keeps failed jobs after they are imported, so their number does not show a problem.
     if depth.dead and queue.kind != "bullmq":
         advice = f"run: redrive dead import {queue.name}"
@@ -145,7 +152,7 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
 
 
 async def _query_depth(queue: QueueSettings) -> QueueDepth:
-    broker = open_broker(queue)
+    broker = open_broker(queue) if queue.reader is None else open_reader(queue)
     try:
         return await asyncio.wait_for(broker.depth(), queue.timeout)
     except TimeoutError:

@@ -212,6 +212,8 @@ class QueueSettings:
     """Creates the adapter of a queue that an integration such as Celery's provides. Not a configuration option."""
     find_tenants: Callable[[Any], set[str]] | None = None
     """Returns the tenants for which a message to an integration's queue acts. Not a configuration option."""
+    reader: Callable[[QueueSettings], Any] | None = None
+    """Creates the reader of the task results that an integration reports. Not a configuration option."""
 
     @property
     def handler(self) -> str:

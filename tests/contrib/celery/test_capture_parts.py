@@ -1,14 +1,10 @@
-"""The parts of Celery capture that need no worker: options, faithful arguments, the buffer and the sender."""
+"""The parts of Celery capture that need no worker: options, faithful arguments and the sender."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
-import logging
-import secrets
 import socket
-import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, date, datetime
@@ -49,11 +45,6 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as application:
         capture(Celery(broker="memory://", set_as_current=False), application)
         yield application
-
-
-def lost_ids(caplog: pytest.LogCaptureFixture) -> list[str]:
-    errors = [record for record in caplog.records if (record.name, record.levelno) == ("redrive.celery", logging.ERROR)]
-    return [record.args[2] for record in errors]
 
 
 def pickled(value: Any, **workflow: Any) -> TaskFailure:
@@ -101,108 +92,6 @@ def test_new_messages_cannot_be_sent_to_the_capture_queue(app: Redrive) -> None:
     app.init()
     with pytest.raises(InvalidInput):
         app.send("celery", {}, key="1")
-
-
-@pytest.mark.promise("celery-worker-undisturbed")
-def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
-    app: Redrive, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(writer, "MAX_BUFFERED", 2)
-    monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 0.05)
-    reports = writer.ReportWriter(app, app.queues["celery"], None, NO_BACKUP)
-    for number in range(3):
-        reports.add(replace(FAILURE, id=f"task-{number}", report_id=str(number)))
-    assert lost_ids(caplog) == ["task-2"]
-    reports.flush()
-    assert lost_ids(caplog) == ["task-2", "task-0", "task-1"]
-    app.init()
-    assert until(lambda: len(app.operations.dead_letters().items) == 2)
-
-
-def stop_without_ledger(app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure) -> None:
-    """Report failures from a worker whose ledger is unavailable, and stop that worker."""
-    with Redrive(f"sqlite:///{folder}/unavailable.db") as unavailable, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(writer, "FLUSH_TIMEOUT_S", 0.1)
-        patch.setattr(writer, "BROKER_TIMEOUT_S", 60)
-        stopping = writer.ReportWriter(unavailable, app.queues["celery"], lambda task: "acme", backup)
-        for failure in failures:
-            stopping.add(failure)
-        stopping.flush()
-        unavailable.init()
-        # The writer's thread would retry for ever if the folder were deleted first.
-        until(lambda: len(unavailable.operations.dead_letters().items) == len(failures))
-
-
-@pytest.mark.promise("celery-shutdown-keeps-failures")
-def test_stopping_worker_waits_for_a_slow_broker_until_it_stops_responding(
-    app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    publishing: list[threading.Event] = []
-    start_thread = writer.start_thread
-
-    def publish_slowly(letter):
-        publishing.append(accepted := threading.Event())
-        accepted.wait(60)
-
-    def pass_one_timeout(timeout_s):
-        """Let the broker accept one failure during each wait, except for the last failure."""
-        assert timeout_s == writer.BROKER_TIMEOUT_S
-        if (count := until(lambda: len(publishing))) < len(failures):
-            publishing[-1].set()
-            until(lambda: len(publishing) > count)
-
-    def start_stepped_thread(target, name):
-        thread = start_thread(target, name)
-        if name == "redrive-celery-backup":
-            thread.join = pass_one_timeout
-        return thread
-
-    monkeypatch.setattr(writer, "start_thread", start_stepped_thread)
-    monkeypatch.setattr(NO_BACKUP, "open", lambda: contextlib.nullcontext(publish_slowly))
-    failures = [replace(FAILURE, id=f"task-{number}", report_id=str(number)) for number in range(4)]
-    stop_without_ledger(app, NO_BACKUP, tmp_path, *failures)
-    publishing[-1].set()
-    assert lost_ids(caplog) == ["task-3"]
-
-
-def sqs_backup(sqs_url: str) -> BrokerBackup:
-    options = {"region": "us-east-1", "is_secure": False}
-    celery_app = Celery(broker=sqs_url.replace("http", "sqs"), broker_transport_options=options, set_as_current=False)
-    return BrokerBackup(celery_app, secrets.token_hex(4))
-
-
-@pytest.mark.slow
-def test_failure_above_the_size_limit_of_sqs_does_not_lose_the_others(
-    app: Redrive, sqs_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    backup, large_body = sqs_backup(sqs_url), b'[["%b"], {}, {}]' % (b"x" * 2**21)
-    stop_without_ledger(app, backup, tmp_path, replace(FAILURE, id="large", report_id="0", body=large_body), FAILURE)
-    restored = []
-    backup.restore(restored.append)
-    assert [letter.key for letter in restored] == [FAILURE.id]
-    assert lost_ids(caplog) == ["large"]
-
-
-@pytest.mark.slow
-@pytest.mark.promise("celery-shutdown-keeps-failures")
-@pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url", "sqs_url"])
-def test_failures_that_a_stopping_worker_cannot_store_are_stored_once_by_the_next(
-    app: Redrive, broker: str, tmp_path: Path, request: pytest.FixtureRequest
-) -> None:
-    url = request.getfixturevalue(broker)
-    if broker == "sqs_url":
-        backup = sqs_backup(url)
-    else:
-        backup = BrokerBackup(Celery(broker=url, set_as_current=False), secrets.token_hex(4))
-    stop_without_ledger(app, backup, tmp_path, FAILURE)
-    app.init()
-    starting = writer.ReportWriter(app, app.queues["celery"], None, backup)
-    starting.register_queue()
-    (letter,) = until(lambda: app.operations.dead_letters().items)
-    assert (letter.key, letter.tenant, letter.last_error) == (FAILURE.id, "acme", FAILURE.error)
-    starting.add(FAILURE)
-    starting.flush()
-    assert len(app.operations.dead_letters().items) == 1
 
 
 def test_bad_report_or_tenant_function_does_not_lose_other_failures(app: Redrive) -> None:

@@ -9,6 +9,8 @@ from functools import cached_property, partial
 from typing import Final
 
 from redrive.bridge.letters.importer import Importer, import_stopped_error, register
+from redrive.bridge.letters.readers import has_reports_queue
+from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.settings import QueueSettings
@@ -21,7 +23,7 @@ from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 from redrive.recovery.steps import POLL_INTERVAL_S, SYSTEM_ACTOR
-from redrive.worker.duties import IDLE, Duty, FunctionDuty
+from redrive.worker.duties import IDLE, Duty
 from redrive.worker.maintenance import DutyResult, in_thread
 
 CHECK_INTERVAL_S: Final = 2.0
@@ -42,8 +44,28 @@ def import_duties(ledger: Ledger, queues: Mapping[str, QueueSettings], *, exits_
         if is_importable(queue):
             yield _Import(ledger, queues, name, _BOUNDED_WAIT_S if exits_when_idle else _IDLE_WAIT_S)
         elif queue.kind == foreign_letters.CAPTURED:
-            reopen = in_thread(partial(reopen_silent_tasks, ledger, queue))
-            yield FunctionDuty(DutyKind.SILENT_TASKS, _WATCH_INTERVAL_S, reopen, subject=name)
+            yield _CapturedTasks(ledger, queue)
+
+
+class _CapturedTasks(Duty):
+    """Imports the results of Celery tasks. Only when none is left in the broker can a replayed task count as silent."""
+
+    def __init__(self, ledger: Ledger, queue: QueueSettings) -> None:
+        super().__init__(DutyKind.SILENT_TASKS, _WATCH_INTERVAL_S, subject=queue.name)
+        self._importer = ReportImporter(ledger, queue) if has_reports_queue(queue) else None
+        self._ledger, self._queue = ledger, queue
+
+    async def _run(self, final: bool) -> DutyResult:
+        drained_at, importer = self._ledger.estimate(), self._importer
+        if importer is not None and await importer.reader.has_reports():
+            has_received = await importer.read_batch() is None
+            return DutyResult(has_received, again_s=0.0 if has_received else importer.reader.poll_interval_s)
+        await in_thread(partial(reopen_silent_tasks, self._ledger, self._queue, drained_at=drained_at))()
+        return IDLE if importer is None else DutyResult(again_s=importer.reader.poll_interval_s)
+
+    async def _close(self) -> None:
+        if self._importer is not None:
+            await self._importer.aclose()
 
 
 class _Import(Duty):

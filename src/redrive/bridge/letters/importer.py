@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, NoReturn
 
-from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.readers import open_reader
 from redrive.bridge.letters.source import DeadLetterSource
@@ -35,9 +35,9 @@ WATCH_S: Final = 60.0
 class Importer:
     """Imports one dead-letter queue. Several importers can safely read the same queue."""
 
-    def __init__(self, ledger: Ledger, source: DeadLetterSource, actor: str) -> None:
+    def __init__(self, ledger: Ledger, source: DeadLetterSource, actor: str, reader: Broker | None = None) -> None:
         self._ledger, self._source, self._actor = ledger, source, actor
-        self._broker = open_reader(source.queue)
+        self._broker = reader or open_reader(source.queue)
         self.counts = Counter[str]()
         """Running totals, under the names in :data:`redrive.bridge.letters.store.COUNTS`."""
 

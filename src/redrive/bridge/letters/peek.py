@@ -11,7 +11,7 @@ from redrive.bridge.letters import formats
 from redrive.bridge.letters.readers import DestructiveReader, open_reader
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.domain.origin import Topology
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
@@ -27,6 +27,9 @@ async def peek_dead_letters(
 
     With a limit of 0, only check that peeking is safe. Raises :class:`Conflict` if it is not.
     """
+    if source.key == foreign_letters.CAPTURED:
+        hint = f"list its dead letters with: redrive dead list --destination {source.queue.name}"
+        raise ConfigError(f"queue {source.queue.name} has no dead-letter queue to peek at", param="queue", hint=hint)
     queue, topology = source.queue, source.topology()
     recorded = await ledger.read(lambda tx: foreign_letters.topology(tx, source.key))
     topology = replace(topology, shared=topology.shared or recorded.shared)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from importlib import import_module
 from typing import Final, Protocol, runtime_checkable
@@ -9,6 +10,8 @@ from typing import Final, Protocol, runtime_checkable
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
+from redrive.ledger.base import Ledger
+from redrive.ledger.tx import Tx
 from redrive.process import fork
 
 _READERS: Final = {"sqs": "SqsDeadLetterReader", "rabbitmq": "RabbitMqDeadLetterReader"}
@@ -27,8 +30,38 @@ class DestructiveReader(Protocol):
         ...
 
 
+class ReportReader(Broker, Protocol):
+    """An adapter for the queue in which an integration's workers report task results.
+
+    Its dead-letter queue holds the reports that could not be stored. ``ack`` ends a batch, and releases the messages
+    that it is not given.
+    """
+
+    poll_interval_s: float
+
+    async def has_reports(self) -> bool:
+        """Return whether any report is waiting, or held by another reader."""
+        ...
+
+    async def set_aside(self, received: ReceivedMessage, error: Exception) -> bool:
+        """Log that a report cannot be stored, copy it to the dead-letter queue, and return whether that succeeded."""
+        ...
+
+    def store(self, tx: Tx, now: int, ledger: Ledger, batch: Sequence[ReceivedMessage]) -> Counter[str]:
+        """Record the queue's settings and store reports. Storing a report again changes nothing."""
+        ...
+
+
+def has_reports_queue(settings: QueueSettings) -> bool:
+    """Return whether :func:`open_reader` returns a :class:`ReportReader`."""
+    return settings.reader is not None and not settings.sandboxed
+
+
 def open_reader(settings: QueueSettings) -> Broker:
     """Return an unconnected adapter for reading dead letters. Raises :class:`ConfigError` like ``open_broker``."""
+    if settings.reader is not None and has_reports_queue(settings):
+        reader: Broker = settings.reader(settings)
+        return reader
     broker = open_broker(settings)  # reports a missing client library
     if settings.kind in _READERS and not settings.sandboxed:
         with fork.FORK_LOCK:

@@ -27,11 +27,18 @@ _BATCH_SIZE: Final = 20
 """Tasks per transaction. Each payload can have 16 MiB."""
 
 
-def reopen_silent_tasks(ledger: Ledger, queue: QueueSettings, stop: threading.Event) -> None:
-    """Store a dead letter for each replayed task whose watch period has passed, because Celery may have lost it."""
+def reopen_silent_tasks(
+    ledger: Ledger, queue: QueueSettings, stop: threading.Event, drained_at: int | None = None
+) -> None:
+    """Store a dead letter for each replayed task whose watch period has passed, because Celery may have lost it.
+
+    With ``drained_at``, the period must have passed by that time, because later results may still be in the broker.
+    """
     estimate = ledger.estimate()
-    while not stop.is_set() and ledger.read_sync(lambda tx: _find_silent(tx, ledger_now(tx, estimate), queue)):
-        if not ledger.transact_sync(partial(_reopen, ledger=ledger, queue=queue), "enqueue"):
+    while not stop.is_set() and ledger.read_sync(
+        lambda tx: _find_silent(tx, ledger_now(tx, estimate), queue, drained_at)
+    ):
+        if not ledger.transact_sync(partial(_reopen, ledger=ledger, queue=queue, drained_at=drained_at), "enqueue"):
             return
 
 
@@ -48,12 +55,12 @@ def close_reopened_tasks(tx: Tx, now: int, queue: QueueSettings, delivery_ids: I
         )
 
 
-def _find_silent(tx: Tx, now: int, queue: QueueSettings) -> list[Row]:
+def _find_silent(tx: Tx, now: int, queue: QueueSettings, drained_at: int | None) -> list[Row]:
     prefer_index_scans(tx)
-    return list(tx.rows(sql("foreign_tasks_silent"), (queue.name, now, _BATCH_SIZE)))
+    return list(tx.rows(sql("foreign_tasks_silent"), (queue.name, min(now, drained_at or now), _BATCH_SIZE)))
 
 
-def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings) -> int:
+def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, drained_at: int | None) -> int:
     tx.rows(sql("foreign_queue_lock"), (queue.name,))  # Celery's workers report results under this lock
     letters = [
         BrokerDeadLetter(
@@ -73,7 +80,7 @@ def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings) -> int:
             tenant=tenant,
             summary=f"task {task} may be lost or still queued: Celery reported no result",
         )
-        for seq, delivery_id, tenant, task, task_id, body_hash, expires_at in _find_silent(tx, now, queue)
+        for seq, delivery_id, tenant, task, task_id, body_hash, expires_at in _find_silent(tx, now, queue, drained_at)
     ]
     source = DeadLetterSource(CAPTURED, queue, (queue,))
     return insert_dead_letters(tx, now, ledger, source, letters, SYSTEM_ACTOR)["imported"]

@@ -15,6 +15,7 @@ from redrive.domain.message import QueueMessage
 from redrive.domain.message_copy import COPY_VERSION, MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.origin import Topology
 from redrive.errors import ConfigError
+from redrive.ledger.tables.foreign_letters import CAPTURED
 
 
 class DeadLetterSource(NamedTuple):
@@ -37,6 +38,8 @@ class DeadLetterSource(NamedTuple):
         if queue is None:
             hint = f"the queues are: {', '.join(sorted(queues))}" if queues else f"add [queues.{name}] to redrive.toml"
             raise ConfigError(f"queue {name!r} is not configured", param="queue", hint=hint)
+        if queue.reader is not None:
+            return cls(CAPTURED, queue, (queue,))
         if not is_importable(queue):
             raise ConfigError(
                 f"queue {name} has no dead-letter queue to import",

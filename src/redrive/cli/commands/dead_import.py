@@ -38,11 +38,12 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
     """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
 
     Each message is deleted from the dead-letter queue once the ledger has stored it. BullMQ jobs stay in the failed
-    set. Nothing is replayed, and an interrupted import loses nothing.
+    set. For Celery capture, import the failures that wait in Celery's broker, including those that could not be stored
+    before. Nothing is replayed, and an interrupted import loses nothing.
 
     Example: redrive dead import orders
     """
-    from redrive.bridge.letters.importer import Importer
+    from redrive.bridge.letters.report_importer import open_importer
     from redrive.bridge.letters.source import DeadLetterSource
     from redrive.bridge.letters.store import COUNTS
 
@@ -52,7 +53,7 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
     source = DeadLetterSource.of(app.queues, name)
 
     async def run() -> dict[str, int]:
-        async with aclosing(Importer(ledger, source, session.actor)) as importer:
+        async with aclosing(open_importer(ledger, source, session.actor)) as importer:
             depth = await importer.depth()
             if not dry_run:
                 with session.out.progress("importing") as progress:

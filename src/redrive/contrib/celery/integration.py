@@ -15,6 +15,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.letters import TenantFunction, find_tenants
+from redrive.contrib.celery.reader import CeleryReportReader
 from redrive.contrib.celery.tracking import RequestObserver
 from redrive.contrib.celery.writer import ReportWriter
 from redrive.domain.values import check_slug, duration_us
@@ -65,6 +66,7 @@ def capture(
         watch=watch_us / 1e6,
         store_error_message=store_error_message,
         adapter=partial(CeleryAdapter, celery_app),
+        reader=partial(CeleryReportReader, celery_app),
         find_tenants=partial(find_tenants, tenant),
     )
     app.add_queues({name: queue})

@@ -1,0 +1,262 @@
+"""Reads and writes redrive's queues on Celery's broker, so that a reader that is killed loses no message."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+from base64 import b64decode
+from collections.abc import Sequence
+from typing import Any, ClassVar, Final
+
+from amqp.exceptions import NotFound
+from kombu import Producer, Queue
+
+from redrive.errors import ConfigError
+
+REDIS_LEASE_MS: Final = 10_000
+SQS_VISIBILITY_S: Final = 60
+_BATCH_BYTES: Final = 8 * 2**20
+_CONNECT_TIMEOUT_S: Final = 3.0
+_TIMEOUT_S: Final = 10
+
+
+class ReportTransport:
+    """A blocking connection for one thread at a time. Its methods raise the exceptions of the broker's client.
+
+    After :meth:`receive`, pass the stored messages to :meth:`settle`, which returns the others to their queue.
+    """
+
+    options: ClassVar[dict[str, Any]] = {}
+    poll_interval_s: ClassVar[float] = 5.0
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._channel = connection.default_channel
+        self._declared: set[str] = set()
+        self._received: list[Any] = []
+
+    def publish(self, queue: str, body: bytes) -> None:
+        """Add a message, and wait for the broker's confirmation."""
+        if self._connection.transport.driver_type == "memory":
+            raise ConfigError("a broker in the worker's memory cannot keep task results")
+        self.declare(queue)
+        Producer(self._channel, routing_key=queue).publish(
+            body,
+            content_type="application/json",
+            delivery_mode=2,
+            mandatory=True,
+            timeout=_TIMEOUT_S,
+            confirm_timeout=_TIMEOUT_S,
+        )
+
+    def declare(self, queue: str) -> None:
+        """Create a queue unless it exists."""
+        if queue not in self._declared:
+            self._declare(queue)
+            self._declared.add(queue)
+
+    def _declare(self, queue: str) -> None:
+        Queue(queue).declare(channel=self._channel)
+
+    def prepare_polling(self, queue: str) -> None:
+        """Prepare for repeated calls of :meth:`depth`."""
+
+    def depth(self, queue: str) -> int:
+        """Count a queue's messages. It is not 0 while another reader holds any, as far as the broker reveals that."""
+        try:
+            return int(self._channel.queue_declare(queue, passive=True).message_count)
+        except self._connection.channel_errors:  # there is no such queue
+            return 0
+
+    def receive(self, queue: str, limit: int) -> list[Any]:
+        """Return the oldest messages that no other reader holds."""
+        return self._fill_batch(self._channel, queue, limit)
+
+    def _fill_batch(self, channel: Any, queue: str, limit: int) -> list[Any]:
+        size = 0
+        while len(self._received) < limit and size < _BATCH_BYTES:
+            if (message := Queue(queue, channel=channel).get(no_ack=False)) is None:
+                break
+            self._received.append(message)
+            size += len(message.body)
+        return list(self._received)
+
+    def body(self, message: Any) -> bytes:
+        """Return the body of a received message."""
+        return message.body.encode() if isinstance(message.body, str) else bytes(message.body)
+
+    def settle(self, queue: str, stored: Sequence[Any]) -> None:
+        """Delete these messages, and release the rest of the batch."""
+        batch, self._received = self._received, []
+        for message in batch:
+            if message in stored:
+                message.ack()
+            else:
+                self._release(queue, message)
+
+    def _release(self, queue: str, message: Any) -> None:
+        message.requeue()
+
+    def close(self, *, is_broken: bool = False) -> None:
+        """Disconnect, without waiting for a broker whose connection ``is_broken``. Never raises."""
+        with contextlib.suppress(Exception):
+            if is_broken and self._connection.transport.driver_type == "amqp":
+                self._connection.collect()
+            else:
+                self._connection.release()
+
+
+class _AmqpTransport(ReportTransport):
+    """RabbitMQ counts consumers but not unacknowledged messages, so a reader is a consumer while it holds a batch."""
+
+    options: ClassVar = {"confirm_publish": True, "read_timeout": _TIMEOUT_S, "write_timeout": _TIMEOUT_S}
+    _consumer: tuple[Any, str] | None = None
+    """The channel and consumer tag of the current batch."""
+
+    def _declare(self, queue: str) -> None:
+        if self._inspect(queue) is None:  # an operator may have created it with other arguments
+            super()._declare(queue)
+
+    def prepare_polling(self, queue: str) -> None:
+        self.declare(queue)  # RabbitMQ logs an error for each poll of a missing queue
+
+    def _inspect(self, queue: str) -> Any:
+        with self._connection.channel() as channel, contextlib.suppress(NotFound):
+            return channel.queue_declare(queue, passive=True)
+        return None
+
+    def depth(self, queue: str) -> int:
+        state = self._inspect(queue)
+        return 0 if state is None else int(state.message_count + state.consumer_count)
+
+    def receive(self, queue: str, limit: int) -> list[Any]:
+        channel = self._connection.channel()
+        channel.basic_qos(0, 1, False)
+        tag = channel.basic_consume(queue, callback=lambda raw: self._received.append(channel.message_to_python(raw)))
+        self._consumer = channel, tag
+        self._fill_batch(channel, queue, limit - 1)
+        if not self._received:
+            with contextlib.suppress(TimeoutError):
+                self._connection.drain_events(timeout=0.5)
+        return list(self._received)
+
+    def settle(self, queue: str, stored: Sequence[Any]) -> None:
+        if self._consumer is not None:
+            (channel, tag), self._consumer = self._consumer, None
+            channel.basic_cancel(tag)
+            super().settle(queue, stored)
+            channel.close()
+
+    def _release(self, queue: str, message: Any) -> None:
+        if {"x-delivery-count", "x-acquired-count"} & set(message.headers or ()):
+            self.publish(queue, self.body(message))  # a quorum queue drops a message after 20 deliveries
+            message.ack()
+        else:
+            message.requeue()
+
+
+class _RedisTransport(ReportTransport):
+    """Leaves messages in their list until they are stored. kombu would remove each one before it records the receipt.
+
+    The lease only keeps readers from doing the same work. Each script has one key, which gets kombu's key prefix.
+    """
+
+    options: ClassVar = {"socket_timeout": _TIMEOUT_S, "socket_connect_timeout": _CONNECT_TIMEOUT_S}
+    _has_lease = False
+    _READ: Final = """
+        local batch, size = {}, 0
+        while #batch < tonumber(ARGV[1]) and size < tonumber(ARGV[2]) do
+            local message = redis.call('LINDEX', KEYS[1], -1 - #batch)
+            if not message then break end
+            batch[#batch + 1], size = message, size + #message
+        end
+        return batch"""
+    _DELETE: Final = """
+        local stored, index = {}, -1
+        for i = 2, #ARGV do stored[ARGV[i]] = true end
+        for _ = 1, tonumber(ARGV[1]) do
+            local message = redis.call('LINDEX', KEYS[1], index)
+            if not message then break end
+            if stored[redis.sha1hex(message)] then redis.call('LREM', KEYS[1], -1, message) else index = index - 1 end
+        end"""
+
+    def depth(self, queue: str) -> int:
+        return int(self._channel.client.llen(queue))
+
+    def receive(self, queue: str, limit: int) -> list[Any]:
+        from redis.exceptions import ResponseError
+
+        client = self._channel.client
+        with contextlib.suppress(ResponseError):  # a full Redis refuses the lease, and importing frees its memory
+            self._has_lease = bool(client.set(f"{queue}.reader", 1, nx=True, px=REDIS_LEASE_MS))
+            if not self._has_lease:
+                return []
+        self._received = client.register_script(self._READ)([queue], [limit, _BATCH_BYTES])
+        return list(self._received)
+
+    def body(self, message: Any) -> bytes:
+        return _unwrap(message)
+
+    def settle(self, queue: str, stored: Sequence[Any]) -> None:
+        client, batch_size, self._received = self._channel.client, len(self._received), []
+        if digests := [hashlib.sha1(message, usedforsecurity=False).hexdigest() for message in stored]:
+            client.register_script(self._DELETE)([queue], [batch_size, *digests])
+        if self._has_lease:
+            self._has_lease = False
+            client.delete(f"{queue}.reader")
+
+
+class _SqsTransport(ReportTransport):
+    """Uses kombu's client directly, for batches and a short visibility timeout, after which a message is released."""
+
+    poll_interval_s: ClassVar = 20.0  # SQS bills each request
+
+    def _request(self, action: str, queue: str, **parameters: Any) -> Any:
+        url = self._channel._resolve_queue_url(queue)
+        client = self._channel.sqs(queue=self._channel.canonical_queue_name(queue))
+        return getattr(client, action)(QueueUrl=url, **parameters)
+
+    def depth(self, queue: str) -> int:
+        from kombu.transport.SQS import DoesNotExistQueueException, UndefinedQueueException
+
+        names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
+        try:
+            counts = self._request("get_queue_attributes", queue, AttributeNames=names)["Attributes"]
+        except (DoesNotExistQueueException, UndefinedQueueException):
+            return 0
+        return sum(int(counts[name]) for name in names)
+
+    def receive(self, queue: str, limit: int) -> list[Any]:
+        options = {"MaxNumberOfMessages": min(limit, 10), "WaitTimeSeconds": 1, "VisibilityTimeout": SQS_VISIBILITY_S}
+        return list(self._request("receive_message", queue, **options).get("Messages", ()))
+
+    def body(self, message: Any) -> bytes:
+        return _unwrap(message["Body"].encode())
+
+    def settle(self, queue: str, stored: Sequence[Any]) -> None:
+        handles = [message["ReceiptHandle"] for message in stored]
+        if entries := [{"Id": str(index), "ReceiptHandle": handle} for index, handle in enumerate(handles)]:
+            self._request("delete_message_batch", queue, Entries=entries)
+
+
+_TRANSPORTS: Final = {"amqp": _AmqpTransport, "redis": _RedisTransport, "sqs": _SqsTransport}
+
+
+def connect(celery_app: Any) -> ReportTransport:
+    """Open a connection to a Celery application's broker, trying each of its failover URLs once."""
+    connection = celery_app.connection_for_write(connect_timeout=_CONNECT_TIMEOUT_S)
+    transport = _TRANSPORTS.get(connection.get_transport_cls().driver_type, ReportTransport)
+    connection.transport_options = {**connection.transport_options, **transport.options}
+    connection.ensure_connection(max_retries=max(0, len(connection.alt) - 1), interval_start=0, interval_step=0)
+    return transport(connection)
+
+
+def _unwrap(raw: bytes) -> bytes:
+    """Return the body in kombu's JSON envelope, or the whole message if it is no such envelope."""
+    try:
+        envelope = json.loads(raw if raw.startswith(b"{") else b64decode(raw))
+        is_encoded = envelope["properties"].get("body_encoding") == "base64"
+        return b64decode(envelope["body"]) if is_encoded else str.encode(envelope["body"])
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        return raw

@@ -1,0 +1,336 @@
+"""A task's result survives outages of the ledger and the broker, killed importers and reports that cannot be stored."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import secrets
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, aclosing
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from celery import Celery
+from kombu import Queue
+from tests.compatibility import record
+from tests.support.cli_rig import ok, run, until
+
+from redrive import Redrive
+from redrive.bridge.letters.background import import_duties
+from redrive.bridge.letters.report_importer import ReportImporter
+from redrive.contrib.celery import capture, import_thread, reader, transports, writer
+from redrive.contrib.celery.backup import BrokerBackup, decode_result, encode_result
+from redrive.contrib.celery.letters import to_dead_letter
+from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
+from redrive.domain.identity import from_text
+from redrive.domain.message import decode
+from redrive.errors import LedgerFull
+from redrive.recovery.preview import Selection
+
+RABBITMQ, SQS = (pytest.param(name, marks=pytest.mark.full) for name in ("rabbitmq", "sqs"))
+every_broker = pytest.mark.parametrize("site", ["redis", RABBITMQ, SQS], indirect=True)
+
+
+def failure(task_id: str, argument: Any = None) -> TaskFailure:
+    body, headers = json.dumps([[argument], {}, {}]).encode(), {"task": "shop.charge", "id": task_id}
+    evidence = (TaskRoute("reports", "", "reports"), "KeyError", "private text", "", None, "shop", 1, len(body))
+    return TaskFailure("shop.charge", task_id, headers, {}, "application/json", body, None, *evidence)
+
+
+def lost_ids(caplog: pytest.LogCaptureFixture) -> list[str]:
+    errors = [record for record in caplog.records if (record.name, record.levelno) == ("redrive.celery", logging.ERROR)]
+    return [record.args[2] for record in errors]
+
+
+class Site:
+    """A Celery application with capture. Its ledger is unavailable until ``app.init()``."""
+
+    def __init__(self, stack: ExitStack, folder: Path, broker: str, options: dict[str, Any]) -> None:
+        self.stack, self.name, self.skipped_us = stack, f"c{secrets.token_hex(4)}", 0
+        url = f"sqlite:///{folder}/redrive.db"
+        self.app = stack.enter_context(Redrive(url, clock=lambda: time.time_ns() // 1000 + self.skipped_us))
+        self.celery = Celery(broker=broker, broker_transport_options=options, set_as_current=False)
+        capture(self.celery, self.app, name=self.name, idempotent=True)
+        self.queue, self.backup = self.app.queues[self.name], BrokerBackup(self.celery, self.name)
+
+    def new_writer(self) -> writer.ReportWriter:
+        reports = writer.ReportWriter(self.app, self.queue, lambda task: "acme", self.backup)
+        self.stack.callback(reports.flush)
+        return reports
+
+    def depths(self) -> tuple[int, int]:
+        with self.backup.connect() as transport:
+            return transport.depth(self.backup.queue_name), transport.depth(self.backup.unstorable_queue_name)
+
+    def stored_ids(self) -> list[str]:
+        return sorted(letter.key for letter in self.app.operations.dead_letters().items)
+
+    def import_all(self) -> None:
+        async def main() -> None:
+            async with aclosing(ReportImporter(self.app.ledger, self.queue)) as importer:
+                await importer.run()
+
+        asyncio.run(main())
+
+
+@pytest.fixture
+def site(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    kind = getattr(request, "param", "redis")
+    options = {"redis": {"global_keyprefix": "shop:"}, "sqs": {"region": "us-east-1", "is_secure": False}}.get(kind, {})
+    monkeypatch.setattr(writer, "BROKER_TIMEOUT_S", 60)
+    monkeypatch.setattr(transports.ReportTransport, "poll_interval_s", 0.05)
+    monkeypatch.setattr(transports._SqsTransport, "poll_interval_s", 0.05)
+    with ExitStack() as stack:
+        yield Site(stack, tmp_path, request.getfixturevalue(f"{kind}_url").replace("http", "sqs"), options)
+
+
+@pytest.fixture
+def broken_broker(site: Site) -> Iterator[socket.socket]:
+    """A socket in place of the broker, which refuses connections."""
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        site.celery.conf.broker_write_url = f"redis://127.0.0.1:{server.getsockname()[1]}"
+        yield server
+
+
+@every_broker
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+def test_failure_is_in_the_broker_at_once_and_another_worker_stores_it_after_the_outage(site: Site) -> None:
+    site.new_writer().register_queue()
+    failing_worker, report = site.new_writer(), failure("task-1")
+    failing_worker.add(report)
+    assert site.depths() == (1, 0)
+    site.app.init()
+    (letter,) = until(lambda: site.app.operations.dead_letters().items)
+    assert (letter.key, letter.tenant, letter.last_error) == ("task-1", "acme", "KeyError")
+    failing_worker.add(report)
+    failing_worker.add(failure("task-2"))
+    until(lambda: site.depths() == (0, 0))
+    assert site.stored_ids() == ["task-1", "task-2"]
+
+
+def test_idle_worker_polls_only_the_broker(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.app.init()
+    ledgers, polls, open_ledger = [], [], import_thread.opening.open_ledger
+    monkeypatch.setattr(
+        import_thread.opening, "open_ledger", lambda *args: ledgers.append(open_ledger(*args)) or ledgers[-1]
+    )
+    monkeypatch.setattr(transports.ReportTransport, "prepare_polling", lambda self, queue: polls.append(queue))
+    site.new_writer().register_queue()
+    until(lambda: len(polls) > 3)
+    assert [ledger._closed for ledger in ledgers] == [True]
+
+
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+@pytest.mark.usefixtures("broken_broker")
+def test_failure_goes_to_the_ledger_during_a_broker_outage(site: Site) -> None:
+    site.app.init()
+    site.new_writer().add(failure("task-1"))
+    assert site.stored_ids() == ["task-1"]
+
+
+@pytest.mark.promise("celery-worker-undisturbed")
+def test_only_the_first_failure_waits_for_a_hanging_broker(
+    site: Site, broken_broker: socket.socket, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.app.init()
+    broken_broker.listen()
+    monkeypatch.setitem(transports._RedisTransport.options, "socket_timeout", 600)
+    monkeypatch.setattr(writer, "BROKER_TIMEOUT_S", 0.05)
+    reports = site.new_writer()
+    reports.add(failure("task-1"))
+    monkeypatch.setattr(writer, "BROKER_TIMEOUT_S", 600)
+    threading.Thread(target=reports.add, args=[failure("task-2")], daemon=True).start()
+    until(lambda: site.stored_ids() == ["task-1", "task-2"], 30)
+
+
+@pytest.mark.parametrize("site", [SQS], indirect=True)
+def test_oversized_report_waits_for_the_ledger_without_blocking_the_others(site: Site) -> None:
+    reports = site.new_writer()
+    reports.add(failure("large", "x" * 2**20))
+    reports.add(failure("small"))
+    assert site.depths() == (1, 0)
+    site.app.init()
+    assert until(site.stored_ids) == ["large"]
+
+
+@pytest.mark.promise("celery-worker-undisturbed")
+@pytest.mark.usefixtures("broken_broker")
+@pytest.mark.parametrize("recovering", ["broker", "ledger", "neither"])
+def test_double_outage_fills_a_bounded_buffer_and_every_loss_is_logged(
+    site: Site, recovering: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(writer, "MAX_BUFFERED", 2)
+    monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 0.05)
+    reports = site.new_writer()
+    for task_id in "abc":
+        reports.add(failure(task_id))
+    assert lost_ids(caplog) == ["c"]
+    if recovering == "broker":
+        site.celery.conf.broker_write_url = None
+        until(lambda: site.depths() == (2, 0))
+    elif recovering == "ledger":
+        site.app.init()
+        until(lambda: site.stored_ids() == ["a", "b"])
+    else:
+        reports.flush()
+        assert lost_ids(caplog) == ["c", "a", "b"]
+
+
+@every_broker
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+def test_batch_of_a_lost_importer_is_imported_by_the_next(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transports, "REDIS_LEASE_MS", 100)
+    monkeypatch.setattr(transports, "SQS_VISIBILITY_S", 1)
+    site.app.init()
+    reports = site.new_writer()
+    for task_id in "abc":
+        reports.add(failure(task_id))
+    lost_importer = transports.connect(site.celery)
+    assert len(lost_importer.receive(site.backup.queue_name, 10)) == 3
+    assert site.depths()[0]
+    lost_importer.close(is_broken=True)
+    reports.register_queue()
+    until(lambda: site.stored_ids() == ["a", "b", "c"])
+
+
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+@pytest.mark.parametrize("site", ["redis", RABBITMQ], indirect=True)
+def test_failed_commits_return_the_report_without_reaching_a_delivery_limit(site: Site) -> None:
+    def fail_unless_empty(tx, now, ledger, queue, results):
+        if results:
+            raise LedgerFull("no disk space")
+
+    with site.celery.connection_for_write() as connection:
+        arguments = {"x-queue-type": "quorum", "x-delivery-limit": 2}
+        Queue(site.backup.queue_name, queue_arguments=arguments).declare(channel=connection.default_channel)
+    site.app.init()
+    site.new_writer().add(failure("task-1"))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reader, "store_results", fail_unless_empty)
+        for _ in range(5):
+            with pytest.raises(LedgerFull):
+                site.import_all()
+            until(lambda: site.depths() == (1, 0), 10)
+    site.import_all()
+    assert site.stored_ids() == ["task-1"]
+
+
+@every_broker
+@pytest.mark.promise("celery-unstorable-kept")
+def test_unstorable_reports_are_kept_and_reported_and_block_no_other(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.app.init()
+    monkeypatch.setitem(sys.modules, "reporting_shop", SimpleNamespace(app=site.app))
+    monkeypatch.setattr(site.app, "close", lambda: None)
+    site.stack.callback(Redrive.close, site.app)
+    command = ("dead", "import", site.name, "--app", "reporting_shop:app")
+    letters = {task_id: to_dead_letter(failure(task_id), site.queue, None) for task_id in "abcd"}
+    repairs = {b"\xff not JSON": letters["b"], encode_result(replace(letters["c"], body_hash=None)): letters["c"]}
+    with site.backup.connect() as transport:
+        for body in (encode_result(letters["a"]), *repairs, encode_result(letters["d"])):
+            transport.publish(site.backup.queue_name, body)
+    for _ in range(2):
+        assert run(*command).code != 0
+        assert (site.stored_ids(), site.depths()) == (["a", "d"], (0, 2))
+    assert [(status.state, status.dead_messages) for status in site.app.queue_status()] == [("dead_messages", 2)]
+    monkeypatch.setattr(reader, "decode_result", repairs.__getitem__)
+    ok(*command)
+    assert (site.stored_ids(), site.depths()) == (["a", "b", "c", "d"], (0, 0))
+    assert [status.state for status in site.app.queue_status()] == ["ok"]
+
+
+@pytest.mark.parametrize("store_error_message", [False, True])
+def test_broker_gets_the_arguments_unchanged_and_the_error_message_only_on_request(
+    site: Site, store_error_message: bool
+) -> None:
+    site.queue = replace(site.queue, store_error_message=store_error_message)
+    report = failure('{"$bytes": "!"}', {"$bytes": "!"})
+    site.new_writer().add(replace(report, headers={**report.headers, "$bytes": "!"}))
+    with site.backup.connect() as transport:
+        (body,) = map(transport.body, transport.receive(site.backup.queue_name, 10))
+    assert (b"private text" in body) == store_error_message
+    assert decode(decode_result(body).payload).body == report.body
+
+
+@pytest.mark.promise("celery-replay-needs-evidence")
+def test_replayed_task_is_not_silent_while_another_importer_holds_its_result(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transports, "REDIS_LEASE_MS", 600_000)
+    site.app.init()
+    reports = site.new_writer()
+    reports.add(failure("task-1"))
+    site.app.run(burst=True)
+    (letter,) = site.app.operations.dead_letters().items
+    replay = site.app.plans.create(Selection(), reason="fixed", start=True, attended=True)
+    site.app.run(burst=True)
+    with site.celery.connection_for_write() as connection:
+        assert connection.default_channel.queue_purge("reports") == 1
+    reports.add(TaskSuccess("shop.charge", "task-1", from_text("dlv", letter.delivery)))
+    site.skipped_us = 7200 * 10**6
+    with site.backup.connect() as other_importer:
+        assert other_importer.receive(site.backup.queue_name, 1)
+        (duty,) = import_duties(site.app.ledger, site.app.queues, exits_when_idle=True)
+        asyncio.run(duty.run_once())
+        asyncio.run(duty.close())
+        assert site.stored_ids() == []
+        other_importer.settle(site.backup.queue_name, [])
+    site.app.run(burst=True)
+    assert site.app.plans.show(replay.id).delivered == 1
+
+
+RELEASED_WORKER = """
+import json, sys
+from celery import Celery
+from redrive import Redrive
+from redrive.contrib.celery import backup, capture, letters, reports
+
+assert hasattr(backup, "_decode")
+url, options, name = json.loads(sys.argv[1])
+celery, app = Celery(broker=url, broker_transport_options=options), Redrive("sqlite:///unused.db")
+capture(celery, app, name=name)
+queue = backup.BrokerBackup(celery, name)
+queue.restore(lambda result: print(getattr(result, "key", None) or result.id))
+message = ({"task": "shop.charge", "id": "old"}, {}, "application/json", b"[[7], {}, {}]", None)
+evidence = (reports.TaskRoute(name, "", name), "KeyError", None, "", None, "shop", 1, 10)
+with queue.open() as keep:
+    failure = reports.TaskFailure("shop.charge", "old", *message, *evidence)
+    keep(letters.to_dead_letter(failure, app.queues[name], lambda task: "acme"))
+    keep(reports.TaskSuccess("shop.charge", "other", bytes(16)))
+"""
+
+
+@every_broker
+@pytest.mark.slow
+def test_release_0_6_0_decodes_new_reports_and_its_own_are_replayed(site: Site, tmp_path: Path) -> None:
+    record.extract(record.commits()["0.6.0"], tmp_path)
+    reports, settings = site.new_writer(), site.celery.conf
+    settings.broker_transport_options.pop("global_keyprefix", None)  # with it, 0.6.0 never finds the queue
+    reports.add(failure("failed", {"$bytes": "!"}))
+    reports.add(TaskSuccess("shop.charge", "succeeded", None))
+    arguments = json.dumps([settings.broker_url, settings.broker_transport_options, site.name])
+    output = subprocess.check_output(
+        [sys.executable, "-c", RELEASED_WORKER, arguments], cwd=tmp_path / "src", timeout=120
+    )
+    assert sorted(output.split()) == [b"failed", b"succeeded"]
+    site.app.init()
+    site.import_all()
+    assert [(letter.key, letter.tenant) for letter in site.app.operations.dead_letters().items] == [("old", "acme")]
+    with site.celery.connection_for_read() as connection:
+        tasks = site.celery.amqp.queues[site.name].bind(connection.default_channel)
+        tasks.declare()
+        site.app.plans.create(Selection(), reason="fixed", start=True, attended=True)
+        site.app.run(burst=True)
+        message = until(lambda: tasks.get(no_ack=True), 10)
+        assert (message.headers["id"], message.payload[0]) == ("old", [7])
