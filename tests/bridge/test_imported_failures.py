@@ -26,6 +26,7 @@ from redrive.contrib.celery import FailedTask, capture
 from redrive.contrib.celery.letters import store_results, to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.actor import Actor, Role
+from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import COPY_VERSION
@@ -44,7 +45,7 @@ from redrive.recovery.resend import Resend
 pytestmark = pytest.mark.full_except("sqlite")
 QUEUE = QueueSettings("orders", "sqs", queue="orders.fifo", dead="dlq.fifo", idempotent=True)
 CELERY = QueueSettings("orders", "celery", queue="orders", idempotent=True, watch=600)
-ROUTES = (("queue.orders", 1), ("queue.orders", COPY_VERSION))
+ROUTES = tuple(("queue.orders", version) for version in (1, COPY_VERSION, CAPTURED_VERSION))
 ORDERS = Selection(DeadLetterFilter(destination="orders"))
 
 

@@ -24,6 +24,7 @@ ON_PURPOSE = {
     "settings.slots.value was 100, and is 10": _OF_APPLICATION,
     "settings.solo_children.value was None, and is 0": _OF_APPLICATION,
     "origin was 'default', and is 'app shop:app'": _OF_APPLICATION,
+    "--key task-7 -o json`: items[0].envelope_version was 1, and is 4": "0.6.0 must not rebuild a captured task",
     "rows.attempt was 2, and is 3": "an imported message's failure is stored as an attempt",
     "rows.foreign_queue was 1, and is 2": "an import also records which queues share the dead-letter queue",
     **dict.fromkeys(

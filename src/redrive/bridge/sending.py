@@ -10,6 +10,7 @@ from typing import Any, Final
 from redrive.bridge.limits import check_message, is_sqs_group
 from redrive.bridge.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.payload import canonical_json
@@ -22,6 +23,8 @@ and do not claim this version."""
 
 def envelope_versions(settings: QueueSettings) -> frozenset[int]:
     """Return the envelope versions of the messages that can be sent to a queue."""
+    if settings.kind == "celery":
+        return frozenset({CURRENT_VERSION, CAPTURED_VERSION})
     return frozenset({CURRENT_VERSION, ROUTED_VERSION} if settings.kind == "rabbitmq" else {CURRENT_VERSION})
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from redrive.access import lookup
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import is_unrestricted_actor
+from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.message import decode
@@ -143,9 +144,11 @@ class _CopyBuilder(PreviewBuilder):
     def _with_target(self, facts: ReplayEligibility, queue: str, tenant: str) -> ReplayEligibility:
         """Replace the facts about the original's queue with those about the queue that gets the copy."""
         handler = QUEUE_PREFIX + queue
+        is_celery = queue in self.queues and self.queues[queue].source == foreign_letters.CAPTURED
+        route = (handler, CAPTURED_VERSION if is_celery else COPY_VERSION)
         return facts._replace(
             paused=bool(self.active_pauses.for_delivery(handler, queue, tenant)),
-            served=not self.served_routes or (handler, COPY_VERSION) in self.served_routes,
+            served=not self.served_routes or route in self.served_routes,
         )
 
     def _exclude_flow_job(self, facts: ReplayEligibility, seq: int, dead_letter: DeadLetterView) -> ReplayEligibility:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -71,8 +69,9 @@ def enqueue_corrected_message(
     body = _to_body(payload)
     if len(body) > MAX_CORRECTED_BODY:
         raise PayloadTooLarge(f"the body is {len(body):,} bytes, and the limit is 16 MiB", param="payload")
-    if target.source == foreign_letters.CAPTURED:
-        _check_celery_body(body, actor)
+    if target.source == foreign_letters.CAPTURED and not is_unrestricted_actor(actor):
+        # The arguments decide which tenant a task acts for.
+        raise Forbidden("correcting a Celery task requires access to all tenants", param="tenant")
     if target.name in queues:
         queues[target.name].check_body(body)
     copy = message_copies.prepare(tx, now, original, target, body)
@@ -102,21 +101,6 @@ def _check_same_tenant(
             param="payload",
             hint="keep the tenant, or discard the dead letter and send a new message from your application",
         )
-
-
-def _check_celery_body(body: bytes, actor: str) -> None:
-    """Require a complete Celery body, and access to all tenants, because the arguments decide whom a task acts for."""
-    if not is_unrestricted_actor(actor):
-        raise Forbidden("correcting a Celery task requires access to all tenants", param="tenant")
-    with contextlib.suppress(ValueError, RecursionError):
-        match json.loads(body):
-            case [list(), dict(), dict() | None]:
-                return
-    raise PayloadInvalid(
-        "the body of a Celery task must be the JSON array [args, kwargs, workflow]",
-        param="payload",
-        hint="edit the original body, which redrive dead export writes",
-    )
 
 
 def _to_body(payload: Any) -> bytes:

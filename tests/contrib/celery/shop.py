@@ -1,13 +1,19 @@
 """A Celery application at default settings. Tests copy it to their folder, and set its options in shop.json."""
 
+import asyncio
+import base64
 import json
 import os
 import signal
+import socket
 import time
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, chord, group, signals
+from celery.backends.base import DisabledBackend
 from celery.exceptions import Ignore, Reject
+from celery.worker.control import control_command
+from kombu import serialization
 
 from redrive import Redrive
 from redrive.contrib.celery import capture
@@ -112,3 +118,98 @@ class CardError(Exception):
 @app.task
 def decline():
     raise CardError(51, bank="x")
+
+
+serialization.register(
+    "sealed",
+    lambda value: base64.b85encode(json.dumps(value).encode()),
+    lambda body: json.loads(base64.b85decode(body)),
+    "application/x-sealed",
+    "binary",
+)
+
+if options.get("meddle"):
+
+    @signals.before_task_publish.connect
+    def set_current_tenant(headers, **_):
+        headers["shop-tenant"] = {"name": "public"}
+
+    @signals.task_received.connect
+    def consume_tenant(request, **_):
+        request.request_dict.get("shop-tenant", {}).clear()
+
+
+@app.task(throws=(LookupError,))
+def expected():
+    raise KeyError
+
+
+@app.task(redrive_capture=False)
+def private():
+    raise KeyError
+
+
+@app.task(bind=True, max_retries=0)
+def give_up(task, secret):
+    task.retry()
+
+
+class FullBackend(DisabledBackend):
+    def store_result(self, *_, **__):
+        raise OSError
+
+
+@app.task
+def unstored():
+    raise KeyError
+
+
+@app.task(on_failure=lambda *_: 1 / 0)
+def broken_handler():
+    raise KeyError
+
+
+@app.task
+def leave(is_exit):
+    raise SystemExit if is_exit else asyncio.CancelledError
+
+
+@app.task
+def wait():
+    record("started")
+    while not is_fixed():
+        time.sleep(0.02)
+
+
+@app.task(acks_late=True)
+def outlive():
+    """The first run succeeds, but only after a second run has failed."""
+    if Path("completed").exists():
+        raise KeyError
+    wait()
+
+
+@app.task(acks_late=True)
+def fail_late():
+    raise KeyError
+
+
+@app.task(bind=True)
+def delegate(task, shape, order):
+    if not is_fixed():
+        raise KeyError
+    step, other = charge.si(order), note.si()
+    if shape == "nested":
+        return task.replace(delegate.si("chain", order))
+    if shape == "chord":
+        return task.replace(chord([step, note.si()], other))
+    return task.replace({"task": step, "chain": step | other, "group": group(step, other)}[shape])
+
+
+unstored.backend = FullBackend(app)
+
+
+@control_command()
+def disconnect(state, queue):
+    if queue == app.conf.task_default_queue:
+        state.consumer.connection.connection.sock.shutdown(socket.SHUT_RDWR)

@@ -2,132 +2,31 @@
 
 from __future__ import annotations
 
-import json
-import secrets
-import shutil
 import socket
 import sqlite3
-import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Any
 from uuid import UUID
 
 import pytest
-from celery import Celery
-from kombu import Exchange, Queue, pools
+from kombu import Exchange, Queue
 from psycopg.conninfo import conninfo_to_dict
 from starlette.testclient import TestClient
-from tests.support.cli_rig import children, command, environment, ok, until
+from tests.support.celery_shop import SHOP, TIMEOUT_S, Shop
+from tests.support.cli_rig import children, ok, until
 
-from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Rate
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeadLetterView
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
-
-SHOP = Path(__file__).with_name("shop.py")
-TIMEOUT_S = 240
-CELERY_WORKER = ("worker", "--concurrency", "2", "--without-gossip", "--without-mingle", "--without-heartbeat")
 
 
 def location_of(text: str, function: str) -> str:
     """Return the location of the line of the application that ends with ``text``."""
     number = next(number for number, line in enumerate(SHOP.read_text().splitlines(), 1) if line.endswith(text))
     return f"shop.py:{number} in {function}"
-
-
-class Shop:
-    """The application in the current directory, with a producer and a view of its ledger."""
-
-    def __init__(self, broker: str, **settings: Any) -> None:
-        shutil.copy(SHOP, "shop.py")
-        self.queue = f"q{secrets.token_hex(4)}"
-        self.settings = {"broker_url": broker, "task_default_queue": self.queue, **settings}
-        self.producer = Celery("shop", set_as_current=False, **self.settings)
-        self.app = Redrive()
-        self.configure()
-
-    def configure(self, ledger: str = "sqlite:///redrive.db", celery: Any = None, **options: Any) -> None:
-        self.app.close()
-        self.app = Redrive(ledger)
-        all_options = {"ledger": ledger, "celery": self.settings | (celery or {}), **options}
-        Path("shop.json").write_text(json.dumps(all_options))
-
-    def close(self) -> None:
-        pools.reset()
-        self.producer.close()
-        self.app.close()
-
-    def send(self, name: str, *args: Any, **options: Any) -> str:
-        return str(self.producer.send_task(f"shop.{name}", args, **options).id)
-
-    @contextmanager
-    def process(self, *arguments: str, log: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
-        """Run a process, and check that it stops cleanly."""
-        with (
-            Path(log).open("ab") as file,
-            subprocess.Popen(arguments, env=environment(**variables), stdout=file, stderr=file) as process,
-        ):
-            try:
-                yield process
-            finally:
-                process.terminate()
-                try:
-                    process.wait(60)
-                finally:
-                    process.kill()
-        assert process.returncode == 0, Path(log).read_text()[-3000:]
-
-    def celery_worker(self, *options: str, module: str = "shop") -> Any:
-        arguments = (sys.executable, "-m", "celery", "-A", module, *CELERY_WORKER, *options)
-        return self.process(*arguments, log="celery.log", C_FORCE_ROOT="1")
-
-    def redrive_worker(self) -> Any:
-        return self.process(*command("worker", "--app", "shop:redrive_app"), log="redrive.log")
-
-    def dead_letters(self, count: int) -> list[DeadLetterView]:
-        """Wait for ``count`` open dead letters, and return them."""
-
-        def find() -> list[DeadLetterView]:
-            letters = self.app.operations.dead_letters(limit=1000).items
-            return letters if len(letters) >= count else []
-
-        return list(until(find, TIMEOUT_S))
-
-    def replay(self, **filters: Any) -> RedriveView:
-        """Replay dead letters, and wait until the replay is done or halted."""
-        selection = Selection(DeadLetterFilter(**filters), doubts_settled=True)
-        pacing = Pacing(Rate.parse("200/s"))
-        replay = self.app.plans.create(selection, reason="fixed", pacing=pacing, start=True, attended=True).id
-
-        def has_ended() -> bool:
-            self.app.releases.step(replay)
-            return self.app.plans.show(replay).state in ("done", "halted")
-
-        until(has_ended, TIMEOUT_S)
-        return self.app.plans.show(replay)
-
-    def completed(self) -> list[Any]:
-        path = Path("completed")
-        return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
-
-
-@pytest.fixture
-def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redis_url: str) -> Iterator[Shop]:
-    monkeypatch.chdir(tmp_path)
-    with closing(Shop(redis_url)) as application:
-        application.app.init()
-        yield application
 
 
 @pytest.mark.parametrize(
@@ -276,22 +175,6 @@ def test_task_on_sqs_is_captured_and_replayed(shop: Shop, sqs_url: str) -> None:
             Path("fixed").touch()
             assert sqs.replay().delivered == 1
         assert sqs.completed() == [[task_id, 2, "euro"]]
-
-
-@pytest.mark.full
-def test_pickled_task_is_replayed_only_if_json_keeps_its_arguments(shop: Shop) -> None:
-    shop.configure(celery={"accept_content": ["pickle"]})
-    with shop.celery_worker(), shop.redrive_worker():
-        faithful = shop.send("echo", [1], Decimal(2), serializer="pickle")
-        refused = shop.send("echo", {1: (2, 3)}, serializer="pickle")
-        letters = {letter.key: letter for letter in shop.dead_letters(2)}
-        assert letters[refused].last_error == "ValueError"
-        assert "cannot be replayed" in ok("show", letters[refused].delivery).out
-        assert shop.app.plans.preview(Selection(doubts_settled=True)).left_out == {"arguments_not_stored": 1}
-        Path("fixed").touch()
-        assert shop.replay().delivered == 1
-    assert [row[:2] for row in shop.completed()] == [[faithful, [[1], "Decimal('2')"]]]
-    assert not any(b"hunter2" in file.read_bytes() for file in Path().glob("redrive.db*"))
 
 
 @pytest.mark.full

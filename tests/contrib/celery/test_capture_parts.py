@@ -3,28 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import enum
 import socket
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import UTC, date, datetime
-from decimal import Decimal
 from pathlib import Path
 from typing import Any
-from uuid import UUID
-from zoneinfo import ZoneInfo
 
 import pytest
-from celery import Celery, signature
+from celery import Celery
 from tests.support.cli_rig import until
 
 from redrive import Redrive
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import OutgoingMessage
-from redrive.bridge.message import QueueMessage, decode, encode
+from redrive.bridge.message import QueueMessage
 from redrive.contrib.celery import capture, writer
 from redrive.contrib.celery.backup import BrokerBackup
-from redrive.contrib.celery.messages import from_stored, to_stored
+from redrive.contrib.celery.messages import to_stored
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.errors import InvalidInput
 
@@ -35,49 +30,12 @@ FAILURE = TaskFailure(
 )
 
 
-class Colour(enum.StrEnum):
-    RED = "red"
-
-
 @pytest.fixture
 def app(tmp_path: Path) -> Iterator[Redrive]:
     """An application whose ledger does not exist yet."""
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as application:
         capture(Celery(broker="memory://", set_as_current=False), application)
         yield application
-
-
-def pickled(value: Any, **workflow: Any) -> TaskFailure:
-    return replace(FAILURE, content_type="application/x-python-serialize", body=None, payload=((value,), {}, workflow))
-
-
-@pytest.mark.parametrize(
-    "value",
-    [None, 2**80, 0.1, "\udc80", b"\xff", Decimal("1.10"), UUID(int=1), date(2025, 1, 2), {"a": [datetime.now(UTC)]}],
-)
-def test_arguments_that_json_keeps_are_stored(value: Any) -> None:
-    message, problem = to_stored(pickled(value, callbacks=[signature("shop.note", (1,))]), "celery")
-    task = from_stored(decode(encode(message)), "dlv_1")
-    assert (problem, task.payload[0], task.serializer) == (None, [value], "pickle")
-
-
-@pytest.mark.parametrize(
-    "value",
-    [
-        (1, 2),
-        {1},
-        {1: "a"},
-        Colour.RED,
-        object(),
-        datetime(2025, 1, 2, tzinfo=ZoneInfo("Europe/Paris")),
-        {"__type__": "decimal", "__value__": "1"},
-    ],
-)
-@pytest.mark.promise("celery-refuses-unfaithful")
-def test_arguments_that_json_would_change_are_refused(value: Any) -> None:
-    message, problem = to_stored(pickled(value), "celery")
-    assert problem
-    assert (message.body, (message.origin or {})["queue"]) == (b"", "")
 
 
 @pytest.mark.parametrize("options", [{"name": "a b"}, {"name": "orders"}, {"watch": 0}, {"tenant": "acme"}])
@@ -98,7 +56,7 @@ def test_bad_report_or_tenant_function_does_not_lose_other_failures(app: Redrive
     app.init()
     tenants = {"task-1": "acme", "task-2": "bad\n", "task-3": None}
     reports = writer.ReportWriter(app, app.queues["celery"], lambda task: tenants[task.id], NO_BACKUP)
-    reports.add(replace(FAILURE, properties={"priority": object()}))
+    reports.add(replace(FAILURE, route=None))
     for number in range(1, 5):
         reports.add(replace(FAILURE, id=f"task-{number}", report_id=str(number)))
     reports.flush()
@@ -114,7 +72,7 @@ def publish(app: Redrive, *messages: QueueMessage) -> list[str]:
 
 def test_message_that_is_not_a_celery_task_fails_without_affecting_its_batch(app: Redrive) -> None:
     task = to_stored(FAILURE, "celery")[0]
-    assert publish(app, replace(task, body=b"{}"), QueueMessage(task.body), task) == [
+    assert publish(app, replace(task, origin={"queue": "celery"}), QueueMessage(task.body), task) == [
         *["permanent/payload_invalid"] * 2,
         "delivered/ok",
     ]

@@ -14,8 +14,9 @@ from redrive.bridge.letters.task_failures import TaskFailureBatch
 from redrive.bridge.message import CONTENT_TYPE, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
+from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery
-from redrive.domain.envelope import payload_hash
+from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import Category
 from redrive.domain.stack import stack_id
@@ -177,6 +178,7 @@ def _to_delivery(entry: _PendingImport) -> NewDelivery:
         payload=dead_letter.payload,
         content_type=CONTENT_TYPE,
         scope=dead_letter.task,
+        envelope_version=CAPTURED_VERSION if queue.kind == "celery" else CURRENT_VERSION,
         key_text=dead_letter.key or key,  # for display and search only, because a failed replay is a new delivery
     )
 

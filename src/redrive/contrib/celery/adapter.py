@@ -9,19 +9,40 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from celery.app.amqp import task_message
-from kombu import Queue
+from amqp.exceptions import MessageNacked, NotFound
+from kombu.common import maybe_declare
 from kombu.exceptions import EncodeError, SerializerNotInstalled
 
 from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
-from redrive.contrib.celery.messages import from_stored
+from redrive.contrib.celery.messages import from_stored, route_of
+from redrive.contrib.celery.reports import TaskRoute
+from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.errors import PayloadInvalid
 from redrive.process.threads import to_daemon_thread
 
 _log = logging.getLogger("redrive.celery")
+
+
+def _publish(channel: Any, message: QueueMessage, route: TaskRoute) -> bool:
+    """Publish a message, and return whether the broker has a queue for it."""
+    exchange, routing_key = ("", route.queue) if route.queue else (route.exchange or "", route.routing_key or "")
+    properties = {"delivery_mode": 2, **message.properties}
+    content = {name: properties.pop(name, None) for name in ("priority", "content_type", "content_encoding")}
+    prepared = channel.prepare_message(message.body, headers=message.headers, properties=properties, **content)
+    returns = []
+    if hasattr(channel, "events"):  # AMQP returns an unroutable message, and then confirms it
+        channel.events["basic_return"] = {lambda *details: returns.append(details)}
+    elif not any(channel._lookup(exchange, routing_key)):  # the other transports would drop it
+        return False
+    try:
+        channel.basic_publish(prepared, exchange=exchange, routing_key=routing_key, mandatory=True)
+    except NotFound:  # there is no such exchange, and the client has reopened the channel
+        channel.confirm_select()
+        return False
+    return not returns
 
 
 class CeleryAdapter:
@@ -39,11 +60,11 @@ class CeleryAdapter:
 
         def send_all() -> None:
             with self._connect() as connection:
-                producer = self._celery_app.amqp.Producer(connection, auto_declare=False)
+                channel = connection.default_channel
                 is_connected.set()
                 for outgoing in batch:
                     if not is_abandoned.is_set():
-                        outcomes.append(self._send(producer, outgoing))
+                        outcomes.append(self._send(channel, outgoing))
 
         sending = asyncio.ensure_future(to_daemon_thread(send_all))
         try:
@@ -64,30 +85,38 @@ class CeleryAdapter:
         interrupted = self._failures.outcome(error, written=is_connected.is_set())
         return [*known, interrupted, *[self._failures.outcome(error)] * (len(batch) - len(known) - 1)]
 
-    def _send(self, producer: Any, outgoing: OutgoingMessage) -> Outcome:
-        """Publish one task as ``apply_async`` does, but with its original headers and without routing it again."""
+    def _send(self, channel: Any, outgoing: OutgoingMessage) -> Outcome:
+        """Publish one task directly on the channel, where no signal, router or serializer can change it."""
         try:
-            task = from_stored(outgoing.message, outgoing.id)
-            amqp, route = self._celery_app.amqp, task.route
-            if route.queue:
-                known_queue = amqp.queues.get(route.queue)
-                declare = [] if known_queue is None else [known_queue]
-                target = {"queue": Queue(route.queue), "exchange_type": "direct", "declare": declare}
-            else:
-                target = {"exchange": route.exchange, "routing_key": route.routing_key, "exchange_type": "topic"}
-            message = task_message(task.headers, task.properties, task.payload, None)
-            amqp.send_task_message(
-                producer, task.headers["task"], message, serializer=task.serializer, retry=False, **target
-            )
+            message = from_stored(outgoing.message, outgoing.id)
         except (PayloadInvalid, EncodeError, SerializerNotInstalled) as error:
             reason = error.message if isinstance(error, PayloadInvalid) else type(error).__name__
             _log.error("%s: not sent to Celery: %s", outgoing.id, reason)
             return INVALID
-        return DELIVERED
+        route = route_of(outgoing.message)
+        if (known_queue := self._celery_app.amqp.queues.get(route.queue)) is not None:
+            maybe_declare(known_queue, channel)
+        elif not route.queue:  # except on AMQP, a connection knows only the types of the exchanges that it declared
+            for queue in self._celery_app.amqp.queues.values():
+                if queue.exchange is not None and queue.exchange.name == route.exchange:
+                    maybe_declare(queue.exchange, channel)
+        try:
+            if _publish(channel, message, route):
+                return DELIVERED
+            error = BrokerError(
+                f"queue {self._settings.name}: the broker has no queue for {route.queue or route.exchange!r}",
+                Category.REJECTED,
+                hint="start a Celery worker for that queue, which declares it",
+            )
+        except MessageNacked:
+            error = self._failures.error(Category.REJECTED, MessageNacked.__name__)
+        return self._failures.outcome(error)
 
     @contextlib.contextmanager
     def _connect(self) -> Iterator[Any]:
         with self._celery_app.connection_for_write(connect_timeout=self._settings.timeout) as connection:
+            if connection.get_transport_cls().driver_type == "amqp":
+                connection.transport_options = {**connection.transport_options, "confirm_publish": True}
             connection.ensure_connection(max_retries=0)
             yield connection
 

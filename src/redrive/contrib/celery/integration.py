@@ -88,7 +88,7 @@ def _check_types(celery_app: object, app: object, tenant: object) -> None:
 
 def _connect_signals(celery_app: Celery, writer: ReportWriter) -> None:
     """Observe the application's workers. All these signals are sent in a worker's main process."""
-    observer = RequestObserver(celery_app, writer.add)
+    RequestObserver(celery_app, writer.add).install()
 
     def on_ready(sender: Any, **_: Any) -> None:
         if sender.app is celery_app:
@@ -101,8 +101,6 @@ def _connect_signals(celery_app: Celery, writer: ReportWriter) -> None:
 
     receiver_id = f"redrive-capture-{id(celery_app)}"
     for signal, receiver in (
-        (signals.task_received, observer.on_received),
-        (signals.task_unknown, observer.on_unknown_task),
         (signals.worker_ready, on_ready),
         (signals.worker_shutdown, on_shutdown),
     ):

@@ -19,12 +19,13 @@ from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, par
 from redrive.bridge.letters.results import TaskCompletion
 from redrive.bridge.letters.results import store_results as store_task_results
 from redrive.bridge.settings import QueueSettings
-from redrive.contrib.celery.messages import decode_payload, from_stored, to_stored
+from redrive.contrib.celery.messages import decode_json, decode_payload, headers_of, split_body, to_stored
 from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskMessage, TaskReport, TaskSuccess
 from redrive.domain.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.ordering import key_name
 from redrive.domain.outcome import Category
 from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
+from redrive.domain.task_identity import fingerprint
 from redrive.domain.trace_text import location_in, parse_python, short_path
 from redrive.ledger.base import Ledger
 from redrive.ledger.tx import Tx
@@ -43,7 +44,8 @@ def to_result(
         return to_dead_letter(report, queue, tenant)
     if report.message is None:
         return report
-    return report._replace(tenant=_find_tenant(report.message, tenant) if tenant else _DEFAULT_TENANT, message=None)
+    stored, _ = to_stored(report.message, queue.queue)
+    return report._replace(fingerprint=fingerprint(stored), tenant=_find_tenant(report.message, tenant), message=None)
 
 
 def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFunction | None) -> BrokerDeadLetter:
@@ -55,8 +57,6 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
     if problem:
         summary += f" and cannot be replayed, because {problem}"
         _log.warning("Celery task %s[%s] is stored but cannot be replayed, because %s", name, task_id, problem)
-    elif _is_chord_member(message):
-        summary += "; it belongs to a chord, whose callback does not run after a replay"
     return BrokerDeadLetter(
         payload=encode(message),
         body_hash=hashlib.sha256(message.body).hexdigest(),
@@ -68,11 +68,14 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
         sent_as=parse_delivery_id(failure.headers.get(ID_HEADER)),
         job_id=task_id,
         task=name,
-        expires_at=parse_timestamp_us(failure.headers.get("expires")),
+        expires_at=parse_timestamp_us(failure.headers.get("expires") or failure.body_headers.get("expires")),
         failure=ConsumerFailure.of(_parse_stack(failure), failure.message, failure.at, failure.error),
         key=task_id,
-        tenant=_DEFAULT_TENANT if tenant is None else _find_tenant(failure, tenant),
+        tenant=_find_tenant(failure, tenant),
         summary=summary,
+        in_chord=_is_chord_member(failure),
+        started_at=failure.received_at,
+        is_rerun=failure.is_redelivered,
     )
 
 
@@ -104,26 +107,30 @@ def find_tenants(tenant: TenantFunction | None, message: QueueMessage) -> set[st
     name = None
     if tenant is not None:
         with contextlib.suppress(Exception):  # the application's function can raise anything
-            task = from_stored(message, "")
-            args, kwargs, _ = task.payload
-            failed_task = FailedTask(task.headers["task"], task.headers["id"], args, kwargs, task.headers)
+            payload, headers = split_body(decode_json(message.body))
+            args, kwargs, _ = payload or ((), {}, None)
+            headers |= headers_of(message)
+            failed_task = FailedTask(name=headers["task"], id=headers["id"], args=args, kwargs=kwargs, headers=headers)
             name = key_name(tenant(failed_task), "tenant")
     return {name or _DEFAULT_TENANT}
 
 
-def _is_chord_member(message: QueueMessage) -> bool:
-    payload = decode_payload(message.body) if message.headers.get("group") else None
+def _is_chord_member(message: TaskMessage) -> bool:
+    payload = message.payload or decode_payload(message.body or b"")
     return bool(payload and payload[2] and payload[2].get("chord"))
 
 
-def _find_tenant(failure: TaskMessage, tenant: TenantFunction) -> str:
+def _find_tenant(message: TaskMessage, tenant: TenantFunction | None) -> str:
     """Call the application's function. If it fails, use the default tenant rather than lose the dead letter."""
+    if tenant is None:
+        return _DEFAULT_TENANT
     try:
-        payload = failure.payload if failure.body is None else decode_payload(failure.body)
-        args, kwargs, _ = payload or ((), {}, None)
-        name = key_name(tenant(FailedTask(failure.name, failure.id, args, kwargs, failure.headers)), "tenant")
+        args, kwargs, _ = message.payload or decode_payload(message.body or b"") or ((), {}, None)
+        headers = {**message.body_headers, **message.headers}
+        task = FailedTask(name=message.name, id=message.id, args=args, kwargs=kwargs, headers=headers)
+        name = key_name(tenant(task), "tenant")
     except Exception:
-        _log.exception("the tenant function failed, so task %s[%s] gets the default tenant", failure.name, failure.id)
+        _log.exception("the tenant function failed, so task %s[%s] gets the default tenant", message.name, message.id)
         return _DEFAULT_TENANT
     return name or _DEFAULT_TENANT
 

@@ -1,7 +1,7 @@
 """Observes the result of each task in the main process of a Celery worker.
 
-Only that process sees hard time limits and lost pool processes, and it has each message as it arrived, before the task
-could change its arguments. Pool processes therefore never use the ledger, and can exit at any time.
+Only that process sees hard time limits and lost pool processes, and it has each message as it arrived. Pool processes
+therefore report nothing, and can exit at any time.
 """
 
 from __future__ import annotations
@@ -10,30 +10,26 @@ import inspect
 import logging
 import time
 from collections.abc import Callable
-from functools import lru_cache
-from typing import Any, ClassVar, Final
+from dataclasses import fields
+from functools import lru_cache, partial
+from typing import Any, ClassVar
 
-from billiard.einfo import ExceptionWithTraceback
-from celery.exceptions import Ignore, NotRegistered, Retry, Terminated, TimeLimitExceeded
-from kombu.common import Broadcast
+from celery import bootsteps, signals
+from celery.exceptions import MaxRetriesExceededError, NotRegistered
 
 from redrive.bridge.letters.formats import parse_delivery_id
-from redrive.contrib.celery.messages import JSON
-from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskRoute, TaskSuccess
+from redrive.contrib.celery.arrivals import RecordingChannel, describe_message
+from redrive.contrib.celery.replacements import follow_replacements
+from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess
+from redrive.contrib.celery.requests import TrackedRequest, is_captured, report_abandoned_requests, watch_pool
 from redrive.domain.message import ID_HEADER
 from redrive.worker.error_details import message_of, package_of
 
 _log = logging.getLogger("redrive.celery")
-_PROTOCOL_HEADERS: Final = (
-    *("lang", "task", "id", "shadow", "expires", "group", "group_index", "retries", "timelimit", "root_id"),
-    *("parent_id", "argsrepr", "kwargsrepr", "origin"),
-)
-"""The headers that Celery derives from a message of protocol 1."""
-_NON_FAILURE_EVENTS: Final = frozenset({"task-retried", "task-succeeded", "task-revoked", "task-cancelled"})
 
 
 class RequestObserver:
-    """Reports the final failures of one application's tasks, and the successes of replayed ones. Never raises."""
+    """Reports the final failures of one application's tasks, and the successes that close them. Never raises."""
 
     def __init__(self, celery_app: Any, report: Callable[[TaskReport], None]) -> None:
         self._celery_app = celery_app
@@ -41,119 +37,121 @@ class RequestObserver:
         # Celery creates a request class for each task, and again after each reconnection.
         self._tracked_class = lru_cache(maxsize=4096)(self._create_tracked_class)
 
+    def install(self) -> None:
+        """Observe the application's workers, in place of any earlier observer."""
+        steps = self._celery_app.steps["consumer"]
+        steps -= {step for step in steps if isinstance(step, type) and issubclass(step, _CaptureStep)}
+        steps.add(type("RedriveCapture", (_CaptureStep,), {"__module__": __name__, "observer": self}))
+        receiver_id = f"redrive-observer-{id(self._celery_app)}"
+        for signal, receiver in (
+            (signals.task_received, self.on_received),
+            (signals.worker_process_init, self._on_pool_process_started),
+        ):
+            signal.disconnect(dispatch_uid=receiver_id)
+            signal.connect(receiver, weak=False, dispatch_uid=receiver_id)
+
     def _create_tracked_class(self, base: type) -> type:
-        return type(base.__name__, (_TrackedRequest, base), {"__slots__": (), "_redrive_observer": self})
+        return type(base.__name__, (TrackedRequest, base), {"__slots__": (), "_redrive_observer": self})
+
+    def _on_pool_process_started(self, **_: Any) -> None:
+        follow_replacements(self._celery_app)  # a spawned process inherits nothing
 
     def on_received(self, sender: Any, request: Any, **_: Any) -> None:
         """Track a request. Celery's failure signal lacks the original message, and misses rejections in Celery 5.5."""
-        if sender.app is self._celery_app:
+        if sender.app is self._celery_app and hasattr(request.message, "redrive_arrival"):
             request.__class__ = self._tracked_class(request.__class__)
 
-    def on_unknown_task(self, sender: Any, message: Any, name: str, **details: Any) -> None:
-        """Report a task that the worker discarded because it has no such task."""
-        if sender.app is self._celery_app and "task" in (message.headers or {}):
-            self.report_failure(name, details["id"], message, None, NotRegistered(name), NotRegistered)
+    def report_success(self, request: Any, *, is_replaced: bool = False) -> None:
+        """Report that a task has completed, or has passed its work and its ID to a replacement."""
+        try:
+            message = describe_message(self._celery_app, request.message)
+            success = TaskSuccess(
+                name=message.name,
+                id=message.id,
+                delivery_id=parse_delivery_id(message.headers.get(ID_HEADER)),
+                size=len(request.message.body),
+                # The replacement may have failed already, and its dead letter must stay open.
+                at=message.received_at if is_replaced else time.time_ns() // 1000,
+                message=message,
+            )
+        except Exception:
+            _log.exception("the success of Celery task %s[%s] was not stored", request.type, request.id)
+        else:
+            if success.delivery_id or is_captured(request.task):
+                self._report(success)
 
-    def report_success(self, request: Any) -> None:
-        """Report that a task has completed, if it was replayed."""
-        if delivery_id := parse_delivery_id(request.request_dict.get(ID_HEADER)):
-            self._report(TaskSuccess(request.type, request.id, delivery_id))
-
-    def report_failure(
-        self, name: str, task_id: str, message: Any, request: Any, exc: BaseException, error: type, traceback: str = ""
-    ) -> None:
+    def report_failure(self, message: Any, exc: BaseException, error: type | None = None, traceback: str = "") -> None:
         """Report a final failure. ``error`` is the exception's class, which ``exc`` loses if it cannot be pickled."""
         try:
-            headers, body, payload = dict(message.headers or {}), None, None
-            if request is not None and request.content_type is None:  # Celery converted it from message protocol 1
-                headers = {key: request.request_dict.get(key) for key in _PROTOCOL_HEADERS} | headers
-                payload = request.body
-            elif message.content_type == JSON:
-                body = message.body.encode() if isinstance(message.body, str) else bytes(message.body)
-            elif request is not None:
-                payload = message.payload  # cached since Celery decoded it
-            function = None if request is None else inspect.unwrap(request.task.run)
+            original, error = describe_message(self._celery_app, message), error or type(exc)
+            parts = {field.name: getattr(original, field.name) for field in fields(original)}
+            task, text = self._celery_app.tasks.get(original.name), _message_without_arguments(exc)
+            if not is_captured(task):
+                if not message.redrive_arrival.is_replay:
+                    return
+                parts["body"] = text = None  # the replay still needs its result
+            function = None if task is None else inspect.unwrap(task.run)
             failure = TaskFailure(
-                name=name,
-                id=task_id,
-                headers=headers,
-                properties=message.properties or {},
-                content_type=message.content_type,
-                body=body,
-                payload=payload,
-                route=self._find_route(message.delivery_info or {}),
+                **parts,
                 error=f"{error.__module__}.{error.__qualname__}".removeprefix("builtins."),
-                message=message_of(exc),
+                message=text,
                 traceback=traceback,
                 code=getattr(function, "__code__", None),
                 package="" if function is None else package_of(function),
                 at=time.time_ns() // 1000,
-                size=len(message.body) + len(traceback),
+                size=len(message.body or b"") + len(traceback),
             )
         except Exception:
-            _log.exception("the failure of Celery task %s[%s] was not stored", name, task_id)
+            headers = getattr(message, "headers", {})
+            _log.exception("the failure of Celery task %s[%s] was not stored", headers.get("task"), headers.get("id"))
         else:
             self._report(failure)
 
-    def _find_route(self, delivery_info: Any) -> TaskRoute:
-        """Identify a message's queue, because its exchange could copy a replayed task to other queues too."""
-        exchange, routing_key = delivery_info.get("exchange"), delivery_info.get("routing_key")
-        if not exchange:
-            return TaskRoute(routing_key, exchange, routing_key)
-        bindings = [
-            (queue.name, binding.routing_key)
-            for queue in self._celery_app.amqp.queues.consume_from.values()
-            for binding in (queue, *queue.bindings)
-            if binding.exchange is not None and binding.exchange.name == exchange and not isinstance(queue, Broadcast)
-        ]
-        names = {name for name, key in bindings if key == routing_key} or {name for name, _ in bindings}
-        return TaskRoute(names.pop() if len(names) == 1 else None, exchange, routing_key)
+
+def _message_without_arguments(exc: BaseException) -> str | None:
+    """Return an exception's redacted message. Celery lists a task's arguments when its retries are exhausted."""
+    text = message_of(exc)
+    return text.partition(" args:")[0] if text and isinstance(exc, MaxRetriesExceededError) else text
 
 
-class _TrackedRequest:
-    """A mixin for Celery's ``Request``. Celery's own handling always runs first, and is unchanged."""
+class _CaptureStep(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Attaches an observer to a worker's consumer. Celery starts the step with each broker connection."""
 
-    __slots__ = ()
-    _redrive_observer: ClassVar[RequestObserver]
-    _redrive_is_settled = False
-    """Whether the result was reported, or Celery has retried, requeued or revoked the task."""
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+    observer: ClassVar[RequestObserver]
 
-    def send_event(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name
-        """Note how Celery disposed of the task. Celery calls this even if events are disabled."""
-        if type in _NON_FAILURE_EVENTS or (type == "task-rejected" and fields.get("requeue")):
-            if type == "task-succeeded" and not self._redrive_is_settled:  # before its process was lost
-                self._redrive_observer.report_success(self)
-            self._redrive_is_settled = True
-        return super().send_event(type, **fields)  # type: ignore[misc]
+    def __init__(self, consumer: Any, **options: Any) -> None:
+        super().__init__(consumer, **options)
+        self._channel: RecordingChannel | None = None
+        follow_replacements(consumer.app)
+        watch_pool(consumer.pool)
+        reconnect = consumer.on_connection_error_after_connected
+        consumer.on_connection_error_after_connected = partial(self._on_connection_lost, reconnect)
+        # Celery's signals for these come after it has discarded the message, or not at all.
+        consumer.on_decode_error = partial(self._on_undecodable, consumer.on_decode_error)
+        consumer.on_invalid_task = partial(self._on_invalid, consumer.on_invalid_task)
+        consumer.on_unknown_task = partial(self._on_unknown, consumer.on_unknown_task)
 
-    def on_success(self: Any, failed__retval__runtime: Any, **options: Any) -> Any:
-        """Report a replayed task's success. Celery passes a task's exception on to :meth:`on_failure`."""
-        if not failed__retval__runtime[0] and ID_HEADER in self.request_dict:
-            self._redrive_is_settled = True
-            self._redrive_observer.report_success(self)
-        return super().on_success(failed__retval__runtime, **options)  # type: ignore[misc]
+    def start(self, consumer: Any) -> None:
+        self._channel = RecordingChannel(consumer.task_consumer.channel)
 
-    def on_failure(self: Any, exc_info: Any, *arguments: Any, **options: Any) -> Any:
-        """Report an exception, a rejection or a lost process, unless the task will run again."""
-        exc = exc_info.exception
-        exc = exc.exc if isinstance(exc, ExceptionWithTraceback) else exc
-        try:
-            return super().on_failure(exc_info, *arguments, **options)  # type: ignore[misc]
-        finally:
-            if isinstance(exc, Ignore):
-                self._redrive_observer.report_success(self)
-            elif not isinstance(exc, Retry | Terminated):
-                self._redrive_report_failure(exc, exc_info.type or exc.__class__, exc_info.traceback or "")
+    def shutdown(self, consumer: Any) -> None:
+        report_abandoned_requests()
 
-    def on_timeout(self: Any, soft: bool, timeout: float) -> Any:
-        """Report a hard time limit. A soft one raises an exception in the task, which may still succeed."""
-        try:
-            return super().on_timeout(soft, timeout)  # type: ignore[misc]
-        finally:
-            if not soft:
-                self._redrive_report_failure(TimeLimitExceeded(timeout), TimeLimitExceeded, "")
+    def _on_connection_lost(self, reconnect: Callable[..., Any], exc: Exception) -> Any:
+        if self._channel is not None:
+            self._channel.is_lost = True
+        return reconnect(exc)
 
-    def _redrive_report_failure(self: Any, exc: BaseException, error: type, traceback: str) -> None:
-        if not self._redrive_is_settled:
-            self._redrive_is_settled = True
-            self._redrive_observer.report_failure(self.type, self.id, self.message, self, exc, error, traceback)
+    def _on_undecodable(self, discard: Callable[..., Any], message: Any, exc: Exception) -> Any:
+        if hasattr(message, "redrive_arrival"):  # otherwise it is a remote control command
+            self.observer.report_failure(message, exc)
+        return discard(message, exc)
+
+    def _on_invalid(self, discard: Callable[..., Any], body: Any, message: Any, exc: Exception) -> Any:
+        self.observer.report_failure(message, exc)
+        return discard(body, message, exc)
+
+    def _on_unknown(self, discard: Callable[..., Any], body: Any, message: Any, exc: Exception) -> Any:
+        self.observer.report_failure(message, NotRegistered(*exc.args))
+        return discard(body, message, exc)

@@ -7,6 +7,7 @@ import secrets
 from dataclasses import replace
 from typing import NamedTuple
 
+from redrive.domain.celery_message import CAPTURED_VERSION, correct_task
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import QUEUE_PREFIX
@@ -74,9 +75,12 @@ def prepare(tx: Tx, now: int, original: Original, target: ImportedQueue, body: b
     message = decode(bytes(tx.rows(sql("payload"), (original.seq,))[0][1]))
     if "routing_key" in (origin := message.origin or {}):  # the stored key may be an earlier configuration's guess
         message = replace(message, origin={**origin, "routing_key": imported.routing_key})
+    is_celery_task = target.source == foreign_letters.CAPTURED
+    if body is not None:
+        message = correct_task(message, body) if is_celery_task else replace(message, body=body)
     delivery_id = secrets.token_bytes(16)
     message = copy_message(
-        message if body is None else replace(message, body=body),
+        message,
         original_id=original.id,
         copy_id=to_text("dlv", delivery_id),
         source_queue=imported.origin,
@@ -94,7 +98,7 @@ def prepare(tx: Tx, now: int, original: Original, target: ImportedQueue, body: b
         payload=payload,
         content_type=CONTENT_TYPE,
         scope=original.scope,
-        envelope_version=COPY_VERSION,
+        envelope_version=CAPTURED_VERSION if is_celery_task else COPY_VERSION,
         key_text=original.key,
     )
     return PreparedCopy(delivery, message, original.id, original.seq, imported.replays if body is None else 0)
