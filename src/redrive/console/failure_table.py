@@ -68,6 +68,8 @@ def receiver_hint(category: str | None, status: int | None) -> str:
 
 def subject_name(visit: UserContext, group: FailureGroup) -> str:
     """Name a group's subject at the start of a sentence: ``Handler mail``."""
+    if group.task:
+        return capitalize_first(group.subject)
     name = visit.destination_label(group.destination) if group.destination in visit.destinations else group.name
     return f"{capitalize_first(group.kind)} {name}"
 

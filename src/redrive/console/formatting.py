@@ -131,6 +131,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.TOO_LARGE: ("Larger than the target queue allows", "Choose another queue"),
 }
 SKIP_LABELS: Final[Mapping[str, str]] = {
+    "duplicate": "replayed through another dead letter of the same task",
     "took_effect": "already took effect",
     "batch_cancelled": "its batch was cancelled",
     "brought_back": "already sent by another replay",

@@ -17,6 +17,7 @@ from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
+from redrive.ledger.tables.foreign_tasks import AUTOMATIC
 from redrive.ledger.times import format_ago, format_utc
 from redrive.ledger.tx import Tx
 
@@ -236,6 +237,8 @@ def _describe_confirmation(details: ExplanationInput, is_webhook: bool) -> str:
     """Name who confirmed that a delivery took effect: an operator, the receiver or the handler."""
     entry = details.latest("evidence_delivered", "evidence_no_op") or details.latest(CONFIRMED)
     if entry is not None and entry.kind == CONFIRMED:
+        if entry.facts["actor"] == AUTOMATIC and details.latest(IMPORTED):
+            return f"another run of the task was reported successful {_format_time(entry.at, details.now)}"
         return f"operator {entry.facts['actor']} confirmed {_format_time(entry.at, details.now)} that it took effect"
     source = "the receiver confirmed it" if is_webhook else f"handler {details.view.handler} reported success"
     return source if entry is None else f"{source} late, {_format_time(entry.at, details.now)}"

@@ -17,7 +17,7 @@ from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
-from redrive.domain.outcome import Flag
+from redrive.domain.outcome import IMPORT_CATEGORIES, Flag
 from redrive.domain.stack import ExceptionTrace, StackFrame, decode_stack
 from redrive.ledger.times import format_iso as format_iso
 from redrive.ledger.times import format_span as format_span
@@ -117,6 +117,11 @@ class DeliveryView(Record):
     def display_key(self) -> str:
         """The key to show in a list. A generated key is replaced by the ``evt_`` ID, or is empty for a job."""
         return display_key(self.id, self.event_id, self.key)
+
+    @property
+    def has_retry_budget(self) -> bool:
+        """Whether ``max_attempts`` and ``deadline_at`` apply. False for an imported message until it is replayed."""
+        return not (self.disposition == "dead" and not self.attempt and self.last_category in IMPORT_CATEGORIES)
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -354,11 +359,19 @@ class ErrorGroup(Record):
     """Delivery ID of the newest dead letter."""
     message: str | None
     """The example's redacted exception message, if it was stored."""
+    task: str | None = None
+    """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
 
     @property
     def filters(self) -> dict[str, str]:
         """The ``DeadLetterFilter`` arguments that select this group."""
-        return {"handler": self.handler, "error": self.error or ABSENT, "location": self.location or ABSENT}
+        task_filter = {"scope": self.task} if self.task else {}
+        return {
+            "handler": self.handler,
+            **task_filter,
+            "error": self.error or ABSENT,
+            "location": self.location or ABSENT,
+        }
 
 
 @dataclass(frozen=True, slots=True)

@@ -211,7 +211,7 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport, tasks
         return _Lineage(parent.seq, parent.replays + 1)
     if entry.task_key:  # on SQS, self.retry() drops the header and can change the arguments
         task = (entry.queue.name, dead_letter.job_id, dead_letter.tenant)
-        return (tasks.has_earlier_id(dead_letter) and find_parent("task_parent_in_flight", *task)) or _Lineage()
+        return (tasks.may_be_changed_retry(dead_letter) and find_parent("task_parent_in_flight", *task)) or _Lineage()
     for queue in source.origins:  # the parent can be stored under any queue that shares this dead-letter queue
         if dead_letter.job_id:
             lineage = lineage or find_parent("foreign_parent_by_job", queue.name, dead_letter.job_id)

@@ -8,6 +8,9 @@ from typing import Final
 from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Disposition
+from redrive.domain.message import decode
+from redrive.domain.outcome import Category
+from redrive.domain.task_identity import unwrap_celery_task
 from redrive.domain.units import HOUR, MINUTE
 from redrive.ledger.lifecycle import task_letters
 from redrive.ledger.lifecycle.task_letters import FurtherFailure
@@ -37,31 +40,33 @@ class TaskFailureBatch:
         self._tasks = foreign_tasks.load_histories(tx, (key for key, _ in failures), keys)
         self._seqs_by_id = {bytes(row.delivery_id): row.seq for row in candidates if row.delivery_id}
         self._known_ids = {row.task_id for row in candidates}
-        self._admitted: set[str] = set()
-        self._evidence: list[tuple[str, BrokerDeadLetter, str]] = []
+        self._admitted: dict[str, str] = {}
+        """The report that gets a new dead letter, by task key."""
+        self._evidence: list[tuple[str, BrokerDeadLetter]] = []
         self._failures = failures
 
-    def has_earlier_id(self, failure: BrokerDeadLetter) -> bool:
-        """Return whether any stored message has this failure's task ID."""
-        return failure.job_id in self._known_ids
+    def may_be_changed_retry(self, failure: BrokerDeadLetter) -> bool:
+        """Return whether an imported failure may be a retry, with other arguments, of a stored task."""
+        return failure.job_id in self._known_ids and not _is_original_run(failure)
 
     def infer_parent(self, key: str, failure: BrokerDeadLetter) -> TaskLetter | None:
         """Return the letter whose replay may have caused an imported failure that has no ``redrive-id``."""
         at = reported_time(failure.failure.at, self._now)
         for letter in reversed(self._tasks[key].letters):
             if letter.disposition in (Disposition.LEASED, Disposition.DELIVERED, Disposition.NO_OP, None):
-                return letter if at >= letter.published_at - _SKEW_US else None
+                return letter if at >= letter.published_at - _SKEW_US and not _is_original_run(failure) else None
         return None
 
     def admit(self, key: str, failure: BrokerDeadLetter, queue: QueueSettings) -> bool:
         """Return whether a failure needs its own dead letter. Otherwise keep it as evidence."""
         if key not in self._admitted and self._needs_letter(self._tasks[key], failure, queue):
-            self._admitted.add(key)
+            self._admitted[key] = failure.foreign_id
             return True
-        details = failure.failure
-        text = details.error or str(failure.reason)
-        text += f" at {details.location}" if details.location else ""
-        self._evidence.append((key, failure, text))
+        if failure.foreign_id not in (
+            self._admitted.get(key),
+            *(letter.foreign_id for letter in self._tasks[key].letters),
+        ):
+            self._evidence.append((key, failure))
         return False
 
     def finish(self, inserted: dict[str, int]) -> None:
@@ -74,8 +79,8 @@ class TaskFailureBatch:
                 task.owed_since = max(task.owed_since, self._owed_since(failure))
         foreign_tasks.save_results(tx, now, tasks.values())
         further_failures = [
-            FurtherFailure(inserted.get(key) or _current_letter(tasks[key]).seq, failure.foreign_id, text)
-            for key, failure, text in self._evidence
+            FurtherFailure(inserted.get(key) or _current_letter(tasks[key]).seq, failure.foreign_id, _describe(failure))
+            for key, failure in self._evidence
         ]
         task_letters.record_further_failures(tx, now, further_failures)
         task_letters.close_superseded(tx, now, (letter for key in inserted for letter in tasks[key].open_letters))
@@ -117,6 +122,21 @@ def _lacks_failure(task: TaskHistory, replayed_seq: int | None) -> bool:
         for letter in task.letters
         if letter.parent == replayed_seq
     )
+
+
+def _is_original_run(failure: BrokerDeadLetter) -> bool:
+    """Return whether the broker dead-lettered a Celery message that was neither replayed nor retried."""
+    if failure.sent_as or failure.reason in (Category.UNSPECIFIED, Category.JOB_FAILED):
+        return False
+    message = decode(failure.payload)
+    task = unwrap_celery_task(message)
+    # An SQS message with attributes of its own may have had no room for redrive-id.
+    return task is not None and task.headers.get("retries") == 0 and (task is message or not message.headers)
+
+
+def _describe(failure: BrokerDeadLetter) -> str:
+    error, location = failure.failure.error or str(failure.reason), failure.failure.location
+    return f"{error} at {location}" if location else error
 
 
 def _current_letter(task: TaskHistory) -> TaskLetter:

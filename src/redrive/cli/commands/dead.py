@@ -219,7 +219,8 @@ def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> Non
         details = [error_group.error or "-", error_group.location or "-", error_group.message or "-"]
         stacked = Text("\n".join(escape_controls(text) for text in details if text != "-") or "-")
         cells = [stacked] if output.out.is_terminal else details
-        rows.append((f"{error_group.count:,}", error_group.handler, format_ago(error_group.newest_at, now), *cells))
+        subject = f"{error_group.handler}:{error_group.task}" if error_group.task else error_group.handler
+        rows.append((f"{error_group.count:,}", subject, format_ago(error_group.newest_at, now), *cells))
     extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
     print_filled_columns(session, ("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
 

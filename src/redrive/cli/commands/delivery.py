@@ -125,7 +125,8 @@ def _print_table(
             time_cell = Text(f"{labeled_time[0]} {format_ago(labeled_time[1], now)}").append(
                 f"\n{format_utc(labeled_time[1])}", style="dim"
             )
-            rows.append((delivery_cell, state, f"{view.attempt}/{view.max_attempts}{request_count(view)}", time_cell))
+            tries = f"{view.attempt}/{view.max_attempts}{request_count(view)}" if view.has_retry_budget else "-"
+            rows.append((delivery_cell, state, tries, time_cell))
         output.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
     # Scripts read columns by position, so add new ones at the end.
@@ -254,6 +255,8 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
         ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),
     ]
+    if not view.has_retry_budget:
+        pairs = [(label, "-" if label in ("attempts", "deadline") else text) for label, text in pairs]
     if view.disposition == "leased" and (progress := operations.progress(view.id)):
         pairs.append(("progress", str(progress)))
     session.out.print_fields(pairs)

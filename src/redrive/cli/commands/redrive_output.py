@@ -83,6 +83,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
 }
 _SKIP_REASONS: Final[Mapping[str, str]] = {
+    "duplicate": "replayed through another dead letter of the same task",
     "took_effect": "confirmed as applied since planning",
     "brought_back": "replayed separately since planning",
     "elsewhere": "in another replay that is halted or started first",
@@ -433,7 +434,8 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     for group in _new_errors(session, view):
         place = f" at {group.location}" if group.location else ""
         message = f": {group.message}" if group.message else ""
-        output.line(verbatim(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}"))
+        subject = group.task or group.handler
+        output.line(verbatim(f"{group.count:,} raised {group.error or 'a signal'} in {subject}{place}{message}"))
     if view.may_resume(now):
         _show_order_after_halt(session, view)
     output.note(_status_text(session, view))

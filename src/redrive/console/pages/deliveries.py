@@ -426,7 +426,9 @@ def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow
         what=delivery.event_type or delivery.handler,
         to=visit.destination_label(delivery.destination),
         scope=delivery.scope,
-        attempts=f"{delivery.attempt} of {delivery.max_attempts}{request_count(delivery)}",
+        attempts=f"{delivery.attempt} of {delivery.max_attempts}{request_count(delivery)}"
+        if delivery.has_retry_budget
+        else "–",
         reason=None if delivery.last_category is None else last_result(delivery),
         ambiguity=AMBIGUITIES.get(delivery.ambiguity),
         word=time_label,

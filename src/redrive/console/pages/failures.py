@@ -70,7 +70,7 @@ def list_failures(visit: UserContext) -> Response:
 
 
 def _matches(group: FailureGroup, query: Mapping[str, str]) -> bool:
-    text = f"{group.name} {group.tenant or ''} {group.cause}".casefold()
+    text = f"{group.name} {group.task or ''} {group.tenant or ''} {group.cause}".casefold()
     return all(word in text for word in query.get("q", "").casefold().split()) and all(
         getattr(group, name) == query[name] for name in _EXACT_FILTERS if name in query
     )

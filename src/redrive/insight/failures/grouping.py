@@ -43,6 +43,7 @@ class GroupKey(NamedTuple):
     status: int | None = None
     error: str | None = None
     location: str | None = None
+    task: str | None = None
 
 
 class Backlog:
@@ -101,11 +102,13 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
         if count.handler == WEBHOOK:
             key = GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
         else:
-            key = GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location)
+            key = GroupKey(
+                FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location, count.task
+            )
         members[key].append(count)
-    for key in [key for key in members if key.status is not None]:
-        if (without_status := key._replace(status=None)) in members:  # no filter selects a missing status
-            members[without_status] += members.pop(key)
+    for key in [key for key in members if key.status is not None or key.task is not None]:
+        if (wider_key := key._replace(status=None, task=None)) in members:  # no filter selects their absence
+            members[wider_key] += members.pop(key)
     tenant_members: dict[tuple[str, str, str | None], list[FailureCount]] = {
         cause: [] for cause in _tenant_causes(members)
     }

@@ -82,6 +82,8 @@ class FailureGroup(Record):
     status: int | None = None
     error: str | None = None
     location: str | None = None
+    task: str | None = None
+    """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
     message: str | None = None
     """The example's redacted exception message, if it was stored."""
     stuck_reason: StuckReason | None = None
@@ -120,7 +122,9 @@ class FailureGroup(Record):
 
     @property
     def subject(self) -> str:
-        """The subject in words: ``handler mail``, or ``destination crm of tenant acme``."""
+        """The subject in words: ``handler mail``, ``task shop.charge`` or ``destination crm of tenant acme``."""
+        if self.task:
+            return f"task {self.task}"
         has_owner = self.kind is FailureKind.DESTINATION and self.tenant != "default"
         return f"{self.kind} {self.name}" + (f" of tenant {self.tenant}" if has_owner else "")
 

@@ -218,7 +218,7 @@ def _describe(
         return newest.version if newest is not None and is_new else None
 
     def describe(group: Group) -> FailureGroup:
-        (kind, subject, category, status, error, location), backlog = group.key, group.backlog
+        (kind, subject, category, status, error, location, task), backlog = group.key, group.backlog
         is_webhook = kind is FailureKind.DESTINATION
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
@@ -228,7 +228,7 @@ def _describe(
         if category == Category.OWN_FAULT and subject in unusable and unusable[subject].secrets_expired_at:
             cause = "has only expired signing secrets"
         return FailureGroup(
-            id=_group_id(*group.key),
+            id=_group_id(*(group.key if task else group.key[:-1])),
             kind=kind,
             name=names[subject][1] if is_webhook and subject in names else subject,
             cause=f"{cause} at {location}" if location else cause,
@@ -240,6 +240,7 @@ def _describe(
             status=status,
             error=error,
             location=location,
+            task=task,
             message=message,
             waiting=backlog.waiting,
             dead=backlog.dead,
@@ -291,13 +292,20 @@ def _group_id(*parts: str | int | None) -> str:
 
 
 def _filters(group: Group) -> dict[str, str | int]:
-    kind, subject, category, status, error, location = group.key
+    kind, subject, category, status, error, location, task = group.key
     if kind is FailureKind.DESTINATION:
         status_filter = {} if status is None else {"status": status}
         return {"handler": WEBHOOK, "destination": subject, "category": category, **status_filter}
     if kind is FailureKind.TENANT:
         return {"tenant": subject, "category": category, "error": error or ABSENT}
-    return {"handler": subject, "category": category, "error": error or ABSENT, "location": location or ABSENT}
+    task_filter = {"scope": task} if task else {}
+    return {
+        "handler": subject,
+        **task_filter,
+        "category": category,
+        "error": error or ABSENT,
+        "location": location or ABSENT,
+    }
 
 
 def _by_destination(groups: Sequence[Group]) -> dict[str, DestinationFailures]:

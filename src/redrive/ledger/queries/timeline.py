@@ -197,11 +197,12 @@ class _Timeline:
         hold = hold_word(first_hold)
         hold_text = f", held ({hold})" if hold else ""
         origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.counted)
+        is_imported = any(entry.kind == IMPORTED for entry in self.transitions)
+        budget_text = "" if is_imported else f": up to {_format_attempts(budget)} until {format_iso(deadline)}"
         self.add(
             view.first_queued_at,
             "accepted",
-            f"accepted{source}: up to {_format_attempts(budget)} until "
-            f"{format_iso(deadline)}{due_text}{hold_text}{origin}",
+            f"accepted{source}{budget_text}{due_text}{hold_text}{origin}",
             fence=0,
             rank=0,
             generation=0,

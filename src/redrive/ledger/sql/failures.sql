@@ -102,6 +102,7 @@ CROSS JOIN json_each((
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
          coalesce((SELECT f.ended_at FROM {schema}.attempt f WHERE f.seq = s.seq AND f.category = a.category
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN $2::bigint
@@ -123,7 +124,7 @@ WITH failed AS MATERIALIZED (
            LIMIT 10000) AS behind) END AS blocked
   FROM json_array_elements_text($1::text::json) AS j (seq)
   CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
-  LEFT JOIN LATERAL (SELECT l.category, l.died_at FROM {schema}.dead_letter l
+  LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope FROM {schema}.dead_letter l
                      WHERE s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation
                        AND l.state || '' = 'open' OFFSET 0) l ON true
   CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at FROM {schema}.delivery d
@@ -143,14 +144,15 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked)::bigint
+       sum(blocked)::bigint, task
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
-GROUP BY handler, destination, tenant, category, status, error, location
+GROUP BY handler, destination, tenant, category, status, error, location, task
 
 -- name: failures_count (sqlite)
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
          coalesce((SELECT f.ended_at FROM attempt f WHERE f.seq = s.seq AND f.category = a.category
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN ?2
@@ -188,9 +190,9 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked)
+       sum(blocked), task
 FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
-GROUP BY handler, destination, tenant, category, status, error, location
+GROUP BY handler, destination, tenant, category, status, error, location, task
 
 -- name: failures_examples (postgres)
 -- The ID and last exception message of each delivery. $1 JSON array of seqs

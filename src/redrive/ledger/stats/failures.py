@@ -61,6 +61,8 @@ class FailureCount(NamedTuple):
     """Number of deliveries that first failed in each of the last ``BUCKETS`` time buckets, oldest first."""
     blocked: int = 0
     """Number of deliveries that wait behind these in their sequences, up to 10,000 for each sequence."""
+    task: str | None = None
+    """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
 
 
 class Success(NamedTuple):
@@ -112,7 +114,7 @@ def dead_seqs(tx: Tx, tenant: str | None, limit: int) -> list[int]:
 def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
     rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
-    return [FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked)) for *row, blocked in rows]
+    return [FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task)) for *row, blocked, task in rows]
 
 
 def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:

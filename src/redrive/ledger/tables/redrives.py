@@ -299,11 +299,12 @@ def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, RedriveView]:
 def group_errors(tx: Tx, redrive: int, limit: int) -> list[ErrorGroup]:
     """Group up to ``limit`` of a replay's failed items by the exception that they raised, largest group first."""
     groups: dict[Row, ErrorGroup] = {}
-    for handler, error, location, at, delivery_id, message in tx.rows(sql("redrive_errors"), (redrive, limit)):
-        earlier = groups.get((handler, error, location))
+    for handler, error, location, at, delivery_id, message, task in tx.rows(sql("redrive_errors"), (redrive, limit)):
+        key = handler, error, location, task
+        earlier = groups.get(key)
         count, oldest_at = (earlier.count + 1, earlier.oldest_at) if earlier else (1, at)
         example = to_text("dlv", bytes(delivery_id))
-        groups[handler, error, location] = ErrorGroup(handler, error, location, count, oldest_at, at, example, message)
+        groups[key] = ErrorGroup(handler, error, location, count, oldest_at, at, example, message, task)
     return sorted(groups.values(), key=lambda group: -group.count)
 
 
