@@ -16,7 +16,7 @@ from redrive.ledger.lifecycle import task_letters
 from redrive.ledger.lifecycle.task_letters import FurtherFailure
 from redrive.ledger.tables import foreign_tasks
 from redrive.ledger.tables.foreign_letters import CAPTURED, SILENT_PREFIX
-from redrive.ledger.tables.foreign_tasks import TaskHistory, TaskLetter
+from redrive.ledger.tables.foreign_tasks import ForeignTask, TaskLetter
 from redrive.ledger.tx import Tx
 
 _REDELIVERY_US: Final = 2 * HOUR
@@ -88,7 +88,7 @@ class TaskFailureBatch:
             tx, now, [seq for key, seq in inserted.items() if tasks[key].has_succeeded_since(tasks[key].owed_since)]
         )
 
-    def _needs_letter(self, task: TaskHistory, failure: BrokerDeadLetter, queue: QueueSettings) -> bool:
+    def _needs_letter(self, task: ForeignTask, failure: BrokerDeadLetter, queue: QueueSettings) -> bool:
         if not task.letters or failure.foreign_id.startswith(SILENT_PREFIX):
             return True
         if task.has_succeeded_since(self._owed_since(failure)):
@@ -115,7 +115,7 @@ class TaskFailureBatch:
         return started_at - _REDELIVERY_US if failure.is_rerun else started_at
 
 
-def _lacks_failure(task: TaskHistory, replayed_seq: int | None) -> bool:
+def _lacks_failure(task: ForeignTask, replayed_seq: int | None) -> bool:
     """Return whether a replay has no dead letter for its result yet, from which it learns that it failed."""
     return replayed_seq is not None and all(
         letter.is_stand_in and letter.open_number is not None
@@ -139,5 +139,5 @@ def _describe(failure: BrokerDeadLetter) -> str:
     return f"{error} at {location}" if location else error
 
 
-def _current_letter(task: TaskHistory) -> TaskLetter:
+def _current_letter(task: ForeignTask) -> TaskLetter:
     return (task.open_letters or task.letters)[-1]

@@ -72,7 +72,7 @@ class TaskLetter(NamedTuple):
 
 
 @dataclass(slots=True)
-class TaskHistory:
+class ForeignTask:
     """A task's row in ``foreign_task``, and its deliveries, oldest first."""
 
     key: str
@@ -131,12 +131,12 @@ def resolve_keys(tx: Tx, candidates: Sequence[TaskCandidate], tenants: Collectio
     return {seq: key for seq, key in keys.items() if key}
 
 
-def load_histories(tx: Tx, keys: Iterable[str], keys_by_seq: dict[int, str]) -> dict[str, TaskHistory]:
+def load_histories(tx: Tx, keys: Iterable[str], keys_by_seq: dict[int, str]) -> dict[str, ForeignTask]:
     """Return the history of each key, given the result of :func:`resolve_keys`."""
-    histories = {key: TaskHistory(key) for key in keys}
+    histories = {key: ForeignTask(key) for key in keys}
     if histories:
         for key, *times in tx.rows(sql("task_results"), (json.dumps(list(histories)),)):
-            histories[key] = TaskHistory(key, *times)
+            histories[key] = ForeignTask(key, *times)
     for letter in load_letters(tx, [seq for seq, key in keys_by_seq.items() if key in histories]):
         histories[keys_by_seq[letter.seq]].letters.append(letter)
     return histories
@@ -148,7 +148,7 @@ def load_letters(tx: Tx, seqs: Collection[int]) -> list[TaskLetter]:
     return [TaskLetter._make(row) for row in rows]
 
 
-def shared_histories(tx: Tx, seqs: Collection[int]) -> dict[int, TaskHistory]:
+def shared_histories(tx: Tx, seqs: Collection[int]) -> dict[int, ForeignTask]:
     """Return, by seq, the history of each delivery whose task ID also belongs to another delivery."""
     task_ids = [task_id for (task_id,) in tx.rows(sql("task_ids"), (int_array(tx, seqs),))] if seqs else []
     candidates, selected = find_candidates(tx, task_ids), set(seqs)
@@ -159,7 +159,7 @@ def shared_histories(tx: Tx, seqs: Collection[int]) -> dict[int, TaskHistory]:
     return {seq: histories[keys[seq]] for seq in selected & keys.keys()}
 
 
-def save_results(tx: Tx, now: int, histories: Iterable[TaskHistory]) -> None:
+def save_results(tx: Tx, now: int, histories: Iterable[ForeignTask]) -> None:
     """Store the tasks' latest results. The caller must have locked their queues since it loaded them."""
     if rows := [(task.key, task.failed_at, task.owed_since, task.succeeded_at, now) for task in histories]:
         tx.many(sql("task_results_save"), rows)
