@@ -23,6 +23,7 @@ from celery import Celery
 from kombu import Queue
 from tests.compatibility import record
 from tests.support.cli_rig import ok, run, until
+from tests.support.services.brokers import RabbitServer
 
 from redrive import Redrive
 from redrive.bridge.letters.background import import_duties
@@ -163,6 +164,24 @@ def test_oversized_report_waits_for_the_ledger_without_blocking_the_others(site:
     assert until(site.stored_ids) == ["large"]
 
 
+@pytest.mark.full
+def test_report_goes_to_the_ledger_if_rabbitmq_refuses_its_size_or_has_an_alarm(tmp_path: Path) -> None:
+    with RabbitServer() as server, ExitStack() as stack:
+        server.control(
+            "eval", "application:set_env(rabbit, max_message_size, 9999), persistent_term:put(max_message_size, 9999)."
+        )
+        site = Site(stack, tmp_path, server.url, {})
+        site.app.init()
+        reports = site.new_writer()
+        reports.add(failure("large", "x" * 10_000))
+        reports.add(failure("small"))
+        until(lambda: "large" in site.stored_ids() and site.depths() == (1, 0))
+        server.control("set_vm_memory_high_watermark", "0")
+        reports.add(failure("blocked"))
+        until(lambda: "blocked" in site.stored_ids())
+        server.control("set_vm_memory_high_watermark", "0.9")
+
+
 @pytest.mark.promise("celery-worker-undisturbed")
 @pytest.mark.usefixtures("broken_broker")
 @pytest.mark.parametrize("recovering", ["broker", "ledger", "neither"])
@@ -245,7 +264,7 @@ def test_unstorable_reports_are_kept_and_reported_and_block_no_other(
         assert (site.stored_ids(), site.depths()) == (["a", "d"], (0, 2))
     assert [(status.state, status.dead_messages) for status in site.app.queue_status()] == [("dead_messages", 2)]
     monkeypatch.setattr(reader, "decode_result", repairs.__getitem__)
-    ok(*command)
+    assert ok(*command, "-o", "json").json["imported"] == 2
     assert (site.stored_ids(), site.depths()) == (["a", "b", "c", "d"], (0, 0))
     assert [status.state for status in site.app.queue_status()] == ["ok"]
 

@@ -1,4 +1,4 @@
-"""Runs the importer in a Celery worker's main process, so that failures are stored when no redrive worker runs."""
+"""Runs the importer in a Celery worker's main process, so that failures are stored without any other process."""
 
 from __future__ import annotations
 
