@@ -17,7 +17,7 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.broker_rig import node_worker
 from tests.support.cli_rig import ok, until
-from tests.support.import_rig import configure, import_letters, running, worker
+from tests.support.import_rig import configure, consuming, import_letters, running, worker
 
 from redrive import Redrive
 from redrive.console import Console
@@ -141,7 +141,7 @@ def test_dramatiq_message_has_its_actor_id_exception_and_time(app: Redrive, rabb
 @pytest.mark.promise("import-keeps-group-order")
 def test_sixty_messages_of_a_fifo_group_are_replayed_in_order(app: Redrive, sqs_url: str) -> None:
     name, dead = (f"{word}-{secrets.token_hex(4)}.fifo" for word in ("orders", "dlq"))
-    bodies, received = [str(number) for number in range(60)], list[str]()
+    bodies = [str(number) for number in range(60)]
     with closing(boto3.client("sqs", endpoint_url=sqs_url)) as sqs:
         url, dead_url = (
             sqs.create_queue(QueueName=queue, Attributes={"FifoQueue": "true"})["QueueUrl"] for queue in (name, dead)
@@ -154,11 +154,14 @@ def test_sixty_messages_of_a_fifo_group_are_replayed_in_order(app: Redrive, sqs_
         )
         assert import_letters()["imported"] == 60
         assert all(letter.died_at <= sent_by for letter in app.operations.dead_letters().items)
-        with worker():
-            ok("replay", "--destination", "orders", "--reason", "fixed", "--yes", "--rate", "100/s", "--wait", "180s")
-        while messages := sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10).get("Messages"):
+
+        def receive() -> list[str]:
+            messages = sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10).get("Messages", [])
             for message in messages:
-                received.append(message["Body"])
                 sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+            return [message["Body"] for message in messages]
+
+        with worker(), consuming(receive, 60) as received:
+            ok("replay", "--destination", "orders", "--reason", "fixed", "--yes", "--rate", "100/s", "--wait", "180s")
     assert received == bodies
     ok("verify")

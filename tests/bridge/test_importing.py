@@ -24,6 +24,7 @@ from tests.support.import_rig import (
     Rabbit,
     Sqs,
     configure,
+    consuming,
     import_letters,
     running,
     stored_bodies,
@@ -94,10 +95,9 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
         assert browser.get(path).status_code == 200
 
     assert run(*REPLAY).json["left_out"] == {"in_doubt": 3}
-    with worker():
+    with worker(), consuming(lambda: rabbit.consume(rabbit.orders), 3) as returned:
         report = ok(*REPLAY, "--doubts-settled", "--wait", f"{TIMEOUT_S}s").json
     assert "not seen again" in browser.get(f"/redrives/{report['id']}").text
-    returned = rabbit.consume(rabbit.orders)
     assert sorted(message.body for message in returned) == sorted(bodies)
     assert {message.headers.pop("redrive-id") for message in returned} == {
         dead_letter["delivery"] for dead_letter in listed
@@ -145,9 +145,9 @@ def test_dead_letter_from_an_unconfigured_queue_is_replayable_once_the_queue_is_
     assert run(*REPLAY, "--doubts-settled").json["left_out"] == {"unknown_origin": 1}
     configure(orders=rabbit.table(watch="1s"), invoices=rabbit.table(queue=rabbit.sibling))
     import_letters()
-    with worker():
+    with worker(), consuming(lambda: rabbit.consume(rabbit.sibling), 1) as returned:
         assert replay_all(app).delivered == 1
-    assert [message.body for message in rabbit.consume(rabbit.sibling)] == [b"invoice"]
+    assert [message.body for message in returned] == [b"invoice"]
     assert rabbit.depth(rabbit.orders) == 0
 
 

@@ -18,7 +18,17 @@ from botocore.exceptions import ClientError
 from starlette.testclient import TestClient
 from tests.support.broker_rig import connect, node_worker
 from tests.support.cli_rig import ok, run, until
-from tests.support.import_rig import REPLAY, TIMEOUT_S, Rabbit, Sqs, configure, import_letters, stored_bodies, worker
+from tests.support.import_rig import (
+    REPLAY,
+    TIMEOUT_S,
+    Rabbit,
+    Sqs,
+    configure,
+    consuming,
+    import_letters,
+    stored_bodies,
+    worker,
+)
 
 from redrive import Redrive
 from redrive.bridge.adapters import sqs_dead_letters
@@ -195,11 +205,10 @@ def test_message_of_unknown_origin_is_replayed_to_another_queue_and_resent(rabbi
     assert import_letters()["unknown_origin"] == 1
     move = (*REPLAY, "--to", "spare", "--allow-in-doubt")
     assert ok(*move, "--dry-run").json["preview"]["to"] == "spare"
-    with worker():
+    with worker(), consuming(lambda: spare.consume(spare.orders), 2) as copies:
         replay = ok(*move, *WAIT).json["id"]
-        (moved,) = spare.consume(spare.orders)
-        ok("delivery", "resend", moved.headers["redrive-id"], *CONFIRM, *WAIT)
-        (resent,) = spare.consume(spare.orders)
+        ok("delivery", "resend", copies[0].headers["redrive-id"], *CONFIRM, *WAIT)
+    moved, resent = copies
     for copy in (moved, resent):
         assert (copy.body, copy.headers["n"], copy.properties["correlation_id"]) == (b"\xff", 1, "c1")
         assert copy.delivery_info["routing_key"] == "order.paid"
@@ -240,9 +249,9 @@ def test_sqs_message_is_corrected_and_another_is_replayed_to_a_second_queue(sqs_
         assert run(*correct, "-", "--dry-run", stdin=b"\xff").error["code"] == "payload_invalid"
         assert ok(*correct, "not JSON", "--dry-run").json["dry_run"]
         ok(*correct, "not JSON")
-        with worker():
+        with worker(), consuming(other.receive, 1) as moved:
             ok(*REPLAY, "--to", "spare", "--allow-in-doubt", *WAIT)
-            received = [*until(sqs.receive), *other.receive()]
+            received = [*until(sqs.receive), *moved]
     assert [(item["Body"], item["MessageAttributes"]["n"]) for item in received] == [
         ("not JSON", attributes["n"]),
         ("moved", attributes["n"]),

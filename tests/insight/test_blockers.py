@@ -24,6 +24,7 @@ from redrive.insight.health.records import BlockerCode
 from redrive.insight.metrics import parse_metrics
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import watches
 
 ACME = Gate(GateKind.TENANT, "acme")
 CASES = {}
@@ -77,6 +78,18 @@ def expire_the_secret(world):
 @case("not_starting", "incident", 3, "not_starting")
 def leave_the_worker_idle(world):
     world.wait(5 * MINUTE)
+
+
+@case("not_consumed", "warning", 3, "not_consumed", None, clears=False)
+def observe_a_queue_without_a_consumer(world):
+    (replay,) = world.app.releases.list_running()
+
+    def observe(tx, now):
+        tx.run(sql("foreign_queue_save"), ("orders", "key", "orders", 1, MINUTE, 0, now))
+        stall = watches.QueueStall("orders", "orders", "no_consumer", replay.number, "acme", 3, now - MINUTE)
+        watches.save(tx, now, "orders", {}, [stall])
+
+    world.app.ledger.transact_sync(observe)
 
 
 @case("paused", "warning", 3, "paused")

@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
-import bullmq
 import pika
 import pytest
 import redis
@@ -210,8 +209,11 @@ def test_bullmq_adds_reads_and_retries_jobs_of_a_node_worker(request: pytest.Fix
         assert client.send(first, first) == [OK, "no_op/nothing_to_do"]
         node_worker(table, 1, "fail", version)
         second = client.take(1, dead=True)[0].message
-        assert client.send(first, second) == ["no_op/nothing_to_do", OK]
+        assert client.send(first, second) == [OK, "no_op/nothing_to_do"]
         assert node_worker(table, 1, version=version) == expected
+        assert client.send(second) == ["no_op/nothing_to_do"]
+        with redis.Redis.from_url(table["url"]) as server:
+            server.delete(f"bull:{table['queue']}:events")  # the only record of the completion
         assert client.send(replace(second, origin={**second.origin, "in_flow": True})) == ["permanent/gone"]
         assert client.send(replace(second, origin={**second.origin, "job_id": "999"})) == ["permanent/gone"]
         assert client.send(second, second) == [OK, "no_op/nothing_to_do"]
@@ -255,16 +257,15 @@ def test_bullmq_paging_survives_ties_removals_and_clock_skew(request: pytest.Fix
         assert client.receive(2, 0, dead=True) == []
 
 
-@pytest.mark.parametrize(("version", "allowed"), [("", False), ("bullmq:5.81.6", False), ("bullmq:6.9.0", True)])
-def test_bullmq_client_version_3_refuses_queues_created_by_older_versions(
-    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, version: str, allowed: bool
+@pytest.mark.parametrize(("version", "target"), [("", "paused"), ("bullmq:5.81.6", "paused"), ("bullmq:6.9.0", "wait")])
+def test_bullmq_job_for_a_paused_queue_goes_to_the_list_that_its_version_reads(
+    request: pytest.FixtureRequest, version: str, target: str
 ) -> None:
-    monkeypatch.setattr(bullmq, "__version__", "3.4.4")
     table = new_queue(request, "bullmq")
     with redis.Redis.from_url(table["url"]) as server, connect(table) as client:
-        server.hset(f"bull:{table['queue']}:meta", "version", version)
-        assert client.send(QueueMessage(b"{}")) == [OK if allowed else "retryable/policy"]
-        assert server.llen(f"bull:{table['queue']}:wait") == allowed
+        server.hset(f"bull:{table['queue']}:meta", mapping={"version": version, "paused": 1})
+        assert client.send(QueueMessage(b"{}")) == [OK]
+        assert (server.llen(f"bull:{table['queue']}:{target}"), client.depth().ready) == (1, 1)
 
 
 @pytest.mark.full

@@ -140,6 +140,8 @@ def silent_tasks(scene):
     app.ledger.transact_sync(partial(store_results, ledger=app.ledger, queue=queue, results=[letter]))
     app.plans.create(Selection(), reason="fixed", start=True, attended=True)
     app.run(burst=True)
+    celery.control.purge()  # the broker loses the task
+    app.run(burst=True)
     scene.pass_time("601s")
     return scene.has("dead_letter WHERE state = 'open'")
 

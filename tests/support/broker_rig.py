@@ -67,8 +67,8 @@ def connect(table: dict[str, Any]) -> Iterator[Client]:
         yield client
 
 
-def node_worker(table: dict[str, Any], count: int, mode: str = "succeed", version: int = 6) -> list[dict[str, Any]]:
-    """Run ``count`` jobs in a Node worker that will ``succeed`` or ``fail``, and return the jobs."""
+def _node_environment() -> dict[str, str]:
+    """Install both versions of BullMQ, and return the environment in which Node finds them."""
     folder = NODE.parents[2] / "build" / "bullmq"
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "installed").open("a+") as stamp:
@@ -78,7 +78,27 @@ def node_worker(table: dict[str, Any], count: int, mode: str = "succeed", versio
             install = [required("npm"), "install", "--no-audit", "--no-fund", "--ignore-scripts", "--no-package-lock"]
             subprocess.run(install, cwd=folder, check=True, capture_output=True, timeout=300)
             Path(stamp.name).write_text(manifest)
+    return os.environ | {"NODE_PATH": str(folder / "node_modules")}
+
+
+@contextlib.contextmanager
+def node_queue(table: dict[str, Any], version: int = 6) -> Iterator[Any]:
+    """Yield a function that calls a method of Node's ``Queue``, or runs the waiting jobs with ``work``."""
+    arguments = [f"bullmq{version}", str(urlsplit(table["url"]).port), table["queue"]]
+    command, pipe = [required("Node.js"), NODE / "queue.js", *arguments], subprocess.PIPE
+    with subprocess.Popen(command, env=_node_environment(), stdin=pipe, stdout=pipe, text=True) as process:
+
+        def call(*words: Any) -> Any:
+            assert process.stdout is not None
+            print(json.dumps(words), file=process.stdin, flush=True)
+            return json.loads(process.stdout.readline())
+
+        yield call
+
+
+def node_worker(table: dict[str, Any], count: int, mode: str = "succeed", version: int = 6) -> list[dict[str, Any]]:
+    """Run ``count`` jobs in a Node worker that will ``succeed`` or ``fail``, and return the jobs."""
     arguments = [f"bullmq{version}", str(urlsplit(table["url"]).port), table["queue"], str(count), mode]
-    environment = os.environ | {"NODE_PATH": str(folder / "node_modules")}
+    environment = _node_environment()
     command = [required("Node.js"), NODE / "worker.js", *arguments]
     return [json.loads(line) for line in subprocess.check_output(command, env=environment, timeout=120).splitlines()]

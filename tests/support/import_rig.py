@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import secrets
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -60,6 +61,22 @@ def worker() -> Iterator[None]:
         process.terminate()
         result = wait_for_exit(process)
     assert result.code == 0, result
+
+
+@contextmanager
+def consuming(receive: Callable[[], list[Any]], count: int) -> Iterator[list[Any]]:
+    """Receive ``count`` messages in a thread, because a replay ends only once its messages have been consumed."""
+    messages: list[Any] = []
+
+    def has_all() -> bool:
+        messages.extend(receive())
+        return len(messages) >= count
+
+    with ThreadPoolExecutor(1) as thread:
+        consumer = thread.submit(until, has_all, TIMEOUT_S)
+        yield messages
+        consumer.result()
+    messages.extend(receive())
 
 
 @contextmanager

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from redrive.bridge.message import QueueMessage
 from redrive.domain.outcome import Category, Outcome
+from redrive.domain.watch import QueueActivity, StallReason
 from redrive.errors import RedriveError
 
 BATCH_BYTES: Final = 32 * 2**20
@@ -154,4 +156,72 @@ class Broker(Protocol):
 
     async def close(self) -> None:
         """Disconnect. The broker redelivers unacknowledged messages. Never raises."""
+        ...
+
+
+@runtime_checkable
+class ObservableBroker(Protocol):
+    """An adapter for a broker that reveals whether a queue is being consumed."""
+
+    async def activity(self, queue: str) -> QueueActivity:
+        """Count the messages and consumers of the broker's queue ``queue``, without reading any message."""
+        ...
+
+
+@runtime_checkable
+class RoutingBroker(Protocol):
+    """An adapter whose messages each name their own queue."""
+
+    def queue_of(self, message: QueueMessage) -> str:
+        """Return the broker's queue to which a stored message returns, or an empty string if that is unknown."""
+        ...
+
+
+class BrokerJob(NamedTuple):
+    """Identifies a BullMQ job. A later job can reuse the ID."""
+
+    id: str
+    created_ms: int
+
+    @classmethod
+    def of(cls, origin: Mapping[str, Any]) -> BrokerJob:
+        """Return the job that an imported message's ``origin`` names."""
+        return cls(id=origin["job_id"], created_ms=origin["timestamp"])
+
+
+class BrokerJobState(enum.StrEnum):
+    """The state of a BullMQ job."""
+
+    UNFINISHED = "unfinished"
+    COMPLETED = "completed"
+    FAILED = "failed"
+    REMOVED = "removed"
+    """The job is gone, and the queue's events do not show its result."""
+
+
+class BrokerJobStatus(NamedTuple):
+    """A BullMQ job's state, and why it waits or how it ended."""
+
+    state: BrokerJobState
+    stall: StallReason | None = None
+    finished_ms: int = 0
+    reason: str | None = None
+    stacktrace: str | None = None
+    is_stored: bool = False
+    """Whether the result was read from the job itself, and not from the events."""
+    was_added: bool = False
+    """Whether the result is that of a job added under this ID. Unless a replay added it, it is another job."""
+
+    @property
+    def has_recovered(self) -> bool:
+        """Whether the failed job itself was retried and has completed."""
+        return self.state is BrokerJobState.COMPLETED and not self.was_added
+
+
+@runtime_checkable
+class JobBroker(Protocol):
+    """An adapter for a broker that keeps the state of each job."""
+
+    async def job_statuses(self, jobs: Sequence[BrokerJob]) -> list[BrokerJobStatus]:
+        """Return the status of each job."""
         ...

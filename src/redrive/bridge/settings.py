@@ -161,7 +161,7 @@ class QueueSettings:
     watch: float | None = option(
         None,
         _read_seconds,
-        "How long a replay waits to see whether a message is dead-lettered again.",
+        "How long a replay waits to see whether a message is dead-lettered again. Ignored for BullMQ.",
         default_text="60 seconds, or on SQS the visibility timeout × (``maxReceiveCount`` + 1)",
     )
     sandboxed: bool = False

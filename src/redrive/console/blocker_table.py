@@ -18,6 +18,7 @@ _TITLES: Final = {
     BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
     BlockerCode.PAUSED: "{} has been paused",
+    BlockerCode.NOT_CONSUMED: "{} has had replayed messages waiting for a consumer",
     BlockerCode.OVERLOAD: "{} has been overloaded",
     BlockerCode.CONCURRENCY: "{} has been at its concurrency limit",
     BlockerCode.RATE: "{} has been at its rate limit",

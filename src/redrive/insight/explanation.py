@@ -206,7 +206,7 @@ def _describe_effect(details: ExplanationInput) -> str:
     """Describe whether a delivery may have taken effect, and what to check before repeating it."""
     is_webhook = not runs_user_code(details.view.handler)
     if success := details.latest(TASK_SUCCEEDED):
-        return f"Celery completed the task {_format_time(success.at, details.now)}: do not run it again"
+        return f"its worker completed the task {_format_time(success.at, details.now)}: do not run it again"
     if details.view.effect == EffectVerdict.APPLIED:
         return f"{_describe_confirmation(details, is_webhook)}: do not {'send' if is_webhook else 'run'} it again"
     if details.latest(IMPORTED):

@@ -219,7 +219,7 @@ class _MoveBuilder(_CopyBuilder):
         return self._with_target(facts, self.target.name, dead_letter.tenant)
 
     def _failures_by_destination(self) -> Iterator[FailureBaseline]:
-        """Check the backlog of the target, behind which a copy could outwait its watch."""
+        """Check the backlog of the target, behind which a copy must wait."""
         name = self.target.name
         if self.last_dead_at and name in self.queues:
             yield FailureBaseline(name, name, max(self.last_dead_at.values()), {QUEUE_PREFIX + name: []})

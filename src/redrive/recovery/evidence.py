@@ -13,7 +13,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import ListedWorker
 from redrive.ledger.tables import destinations, foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import format_span, format_utc
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
 RESTARTED: Final = "restarted"
@@ -110,11 +110,11 @@ def unchanged_destinations(tx: Tx, now: int, view: RedriveView) -> list[str]:
 
 
 def _origin_depth(queue: foreign_letters.ImportedQueue, name: str) -> PreflightResult:
-    """Report an origin queue's backlog, behind which a replayed message could outwait its watch."""
+    """Report an origin queue's backlog, behind which a replayed message must wait."""
     waiting = "an unknown number of" if queue.depth is None else f"{queue.depth:,}"
     text = (
         f"queue {name} had {waiting} waiting messages at {format_utc(queue.checked_at)}; "
-        f"a failure is detected only within {format_span(queue.watch_us)} of publishing"
+        "the replay waits for the queue's consumer to reach its messages"
     )
     return PreflightResult(ORIGIN_DEPTH, queue.depth == 0, text, name)
 

@@ -58,6 +58,9 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     for group, cause in finder.examine(groups):
         if cause.code not in _LIMITS or cause.severity or gate_of(cause.scope) in limited:
             blockers.add(cause._replace(severity=cause.severity or BlockerSeverity.INFO), Count(group.size))
+    for stall, cause in finder.of_stalls():
+        if stall.replay == view.number:
+            blockers.add(cause, Count(stall.size))
     blocked_keys = list(_blocked_keys(tx, now, view))
     dead_heads = {head.seq: (key, head) for key, head in blocked_keys if head.condition is None}
     owners, withdrawn = reserving_replays(tx, dead_heads), find_withdrawn(tx, dead_heads)

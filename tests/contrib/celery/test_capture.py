@@ -21,6 +21,7 @@ from tests.support.cli_rig import children, ok, until
 
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.recovery.preview import Selection
 
 
 def location_of(text: str, function: str) -> str:
@@ -79,17 +80,19 @@ def test_fixed_bug_completes_once_each_and_the_other_bug_halts_at_the_canary(
 
 
 @pytest.mark.full
-def test_task_that_no_worker_reads_is_a_dead_letter_until_it_succeeds(shop: Shop) -> None:
+def test_task_that_no_worker_reads_waits_until_it_succeeds(shop: Shop) -> None:
     shop.configure(capture={"watch": "1s"})
     with shop.celery_worker():
         task_id = shop.send("charge", 0)
         shop.dead_letters(1)
     Path("fixed").touch()
     with shop.redrive_worker():
-        assert shop.replay(scope="shop.charge").failed == 1
-    assert [(letter.key, letter.last_error) for letter in shop.dead_letters(1)] == [(task_id, "NoResult")]
-    with shop.celery_worker():
-        until(lambda: not shop.app.operations.dead_letters().items, TIMEOUT_S)
+        selection = Selection(doubts_settled=True)
+        replay = shop.app.plans.create(selection, reason="fixed", start=True, attended=True).id
+        until(lambda: "not_consumed" in [entry.code for entry in shop.app.releases.obstacles(replay)], TIMEOUT_S)
+        assert not shop.app.operations.dead_letters().items
+        with shop.celery_worker():
+            until(lambda: shop.app.plans.show(replay).delivered, TIMEOUT_S)
     assert shop.completed() == [[task_id, 0, "euro"]]
     assert shop.app.operations.verify().ok
 

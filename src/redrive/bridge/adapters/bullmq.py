@@ -5,19 +5,29 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import re
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import bullmq
 from redis.exceptions import RedisError
 
+from redrive.bridge.adapters.bullmq_states import read_statuses
 from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate_errors
-from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.bridge.broker import (
+    BrokerError,
+    BrokerJob,
+    BrokerJobState,
+    BrokerJobStatus,
+    Hazard,
+    OutgoingMessage,
+    QueueDepth,
+    ReceivedMessage,
+)
 from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
@@ -41,6 +51,18 @@ _KEPT_OPTIONS: Final = (
     "stackTraceLimit",
 )
 """The options that an import stores, so that the job can be added again. A delay or schedule would not apply twice."""
+_KEEP_PAUSED_LIST: Final = """
+local paused, wait, meta = KEYS[#KEYS], KEYS[#KEYS - 1], KEYS[#KEYS - 2]
+local result = (function() %s
+end)()
+local queue = redis.call("HMGET", meta, "paused", "version")
+local major = tonumber(string.match(queue[2] or "", "^bullmq:([0-9]+)")) or 0
+if queue[1] and (major < 6 or redis.call("EXISTS", paused) == 1) then
+  while redis.call("RPOPLPUSH", wait, paused) do end
+end
+return result
+"""
+"""Wraps a script that writes to the wait list, which BullMQ 5 overwrites with its paused list when it resumes."""
 
 
 class BullMqAdapter:
@@ -52,6 +74,10 @@ class BullMqAdapter:
         self._client = create_client(settings, decode_responses=True)
         self._queue = bullmq.Queue(settings.queue, {"connection": self._client, "prefix": settings.prefix})
         self._key = self._queue.toKey
+        scripts = self._queue.scripts.commands
+        for name in ("addStandardJob", "reprocessJob"):
+            wrapped = self._client.register_script(_KEEP_PAUSED_LIST % scripts[name].script)
+            scripts[name] = partial(self._run_wrapped, wrapped)
         self._cursor_score = -1.0
         """The score (failure time in Unix milliseconds) up to which the set of failed jobs has been scanned."""
         self._horizon = time.time() * 1000 - _SKEW_MS
@@ -63,24 +89,25 @@ class BullMqAdapter:
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         """Add new jobs in bulk, and retry the failed jobs that were imported from BullMQ (those with an ``origin``)."""
+        jobs = [BrokerJob.of(item.message.origin) for item in batch if item.message.origin is not None]
         try:
-            await self._check_version()
+            statuses = dict(zip(jobs, await self.job_statuses(jobs), strict=True))  # also checks the connection
         except BrokerError as error:
             return [self._failures.outcome(error)] * len(batch)
         add_outcome = await self._add_jobs([item for item in batch if item.message.origin is None])
-        return [add_outcome if item.message.origin is None else await self._retry_job(item.message) for item in batch]
+        return [
+            add_outcome
+            if message.origin is None
+            else await self._retry_job(message, statuses[BrokerJob.of(message.origin)])
+            for message, _, _ in batch
+        ]
 
-    async def _check_version(self) -> None:
-        """Refuse client 3 on a queue older than BullMQ 6, where it loses jobs written while the queue is paused."""
+    def _run_wrapped(self, script: Any, keys: Sequence[str], **options: Any) -> Any:
+        return script(keys=[*keys, *map(self._key, ("meta", "wait", "paused"))], **options)
+
+    async def job_statuses(self, jobs: Sequence[BrokerJob]) -> list[BrokerJobStatus]:
         with translate_errors(self._failures):
-            version = re.match(r"bullmq:(\d+)", await self._client.hget(self._key("meta"), "version") or "")
-        if int(bullmq.__version__.partition(".")[0]) >= 3 and (version is None or int(version[1]) < 6):
-            raise BrokerError(
-                f"queue {self._settings.name}: Python bullmq {bullmq.__version__} can lose jobs before BullMQ 6,"
-                f" and this queue's version is {version[1] if version else 'unknown'}",
-                Category.POLICY,
-                hint="install 'bullmq<3', or open the queue with BullMQ 6",
-            )
+            return await read_statuses(self._client, self._key, jobs)
 
     async def _add_jobs(self, batch: Sequence[OutgoingMessage]) -> Outcome:
         jobs = []
@@ -98,19 +125,24 @@ class BullMqAdapter:
             return Outcome(OutcomeKind.UNKNOWN, error.category) if error.category is Category.REJECTED else outcome
         return DELIVERED
 
-    async def _retry_job(self, message: QueueMessage) -> Outcome:
-        """Retry an imported job unless it was retried since its import, or add it if it is not in Redis."""
+    async def _retry_job(self, message: QueueMessage, status: BrokerJobStatus) -> Outcome:
+        """Retry an imported job that is still failed, or add it again if it was removed without completing."""
+        if status.has_recovered or status.state is BrokerJobState.UNFINISHED:
+            return NO_OP
         origin = message.origin or {}
         written = False  # whether the retry may have reached Redis before an error
         try:
             with translate_errors(self._failures):
                 job = await bullmq.Job.fromId(self._queue, origin["job_id"])
                 if job is None:
+                    # It may have been retried, completed and removed since its status was read.
+                    if status.is_stored and (await self.job_statuses([BrokerJob.of(origin)]))[0].has_recovered:
+                        return NO_OP
                     written = True
                     return await self._restore_job(message, origin)
                 if int(job.timestamp) != origin["timestamp"]:  # a newer job has its ID
                     return _JOB_REMOVED
-                if int(job.finishedOn or 0) != origin["finished_on"]:
+                if not origin["finished_on"]:  # a copy that an earlier attempt has added
                     return NO_OP
                 # BullMQ would run a retried parent at once, without its children's results.
                 if await self._client.exists(*self._job_keys(job.id, _UNFINISHED_CHILDREN)):
@@ -120,7 +152,7 @@ class BullMqAdapter:
                     await job.retry()
                 except TypeError:  # the client's error for a job that has left the failed set
                     if not await self._client.exists(self._key(job.id)):
-                        return await self._restore_job(message, origin)
+                        return await self._retry_job(message, status)
                     return NO_OP
         except BrokerError as error:
             return self._failures.outcome(error, written=written)
@@ -212,7 +244,6 @@ class BullMqAdapter:
         """Leave the jobs in the failed set, which is BullMQ's dead-letter queue."""
 
     async def depth(self) -> QueueDepth:
-        await self._check_version()
         with translate_errors(self._failures):
             pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
             *waiting_counts, failed_count = (
@@ -231,7 +262,7 @@ class BullMqAdapter:
         return await persistence_hazards(self._client, self._failures)
 
     async def setup(self) -> list[str]:
-        await self._check_version()
+        await self.depth()  # there is nothing to create, so only check the connection
         return []
 
     async def close(self) -> None:

@@ -30,6 +30,7 @@ from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, NO_OP, Outcome, OutcomeKind
+from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run
 
 _PROPERTIES: Final = (
@@ -237,11 +238,15 @@ class RabbitMqAdapter:
 
     async def _count(self, queue: str | None) -> int | None:
         """Count the ready messages in a queue. Without a queue, only check the connection and return None."""
-        async with self._connection.temporary(queue or "") as channel:
-            if not queue:
-                return None
+        if queue:
+            return (await self.activity(queue)).ready
+        async with self._connection.temporary(""):
+            return None
+
+    async def activity(self, queue: str) -> QueueActivity:
+        async with self._connection.temporary(queue) as channel:
             (frame,) = await channel.call("queue_declare", queue, passive=True)
-            return int(frame.method.message_count)
+        return QueueActivity(ready=int(frame.method.message_count), consumers=int(frame.method.consumer_count))
 
     async def retry_window_s(self) -> float | None:
         return None

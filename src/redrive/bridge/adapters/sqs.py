@@ -8,6 +8,7 @@ import math
 import re
 import threading
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -29,6 +30,7 @@ from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attr
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run
 from redrive.process.threads import DaemonExecutor
 
@@ -37,6 +39,7 @@ _THREADS: Final = 10
 _MAX_WAIT_S: Final = 20
 _MAX_RECEIVES: Final = 5
 _DEAD_RETENTION_S: Final = 14 * 86_400
+_TRACE_HEADER: Final = "AWSTraceHeader"
 _REGION: Final = re.compile(r"(?:^|\.)sqs(?:-fips)?\.([a-z]{2,4}(?:-[a-z]+)+-\d+)\.")
 _INVALID_CODES: Final = re.compile("InvalidMessageContents|InvalidParameterValue|MissingParameter|BatchRequestTooLong")
 _AUTH_ERROR_CODES: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
@@ -76,7 +79,7 @@ class SqsAdapter:
         headers = {key: header for key, header in message.headers.items() if key != ORIGIN_HEADER} | {name: value}
         if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
             del headers[name]
-        return QueueMessage(message.body, headers, message.group)
+        return QueueMessage(message.body, headers, message.group, origin=message.origin)
 
     def _build_entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
         attributes = {}
@@ -88,6 +91,8 @@ class SqsAdapter:
             fields["MessageDeduplicationId"] = fields["MessageGroupId"] = deduplication_id
         if message.group is not None:
             fields["MessageGroupId"] = message.group
+        if trace := (message.origin or {}).get("trace_header"):
+            fields["MessageSystemAttributes"] = {_TRACE_HEADER: {"DataType": "String", "StringValue": trace}}
         return _BatchEntry(fields, sqs_size(message.body, message.headers))
 
     async def _send(self, queue: str, entries: Sequence[_BatchEntry]) -> list[Outcome]:
@@ -125,7 +130,7 @@ class SqsAdapter:
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         url = await self._url(self._settings.dead_queue if dead else self._settings.queue)
         batch: dict[str, ReceivedMessage] = {}
-        # Only a long poll asks every SQS server, so only its empty response means that the queue is empty.
+        # Only a long poll asks every SQS server.
         long_poll_s = min(max(math.ceil(wait_s), 1), _MAX_WAIT_S)
         while len(batch) < limit and sum(len(item.message.body) for item in batch.values()) < BATCH_BYTES:
             previous_count = len(batch)
@@ -157,6 +162,8 @@ class SqsAdapter:
             value = attribute["BinaryValue" if kind.startswith("Binary") else "StringValue"]
             headers[name] = value if kind in ("String", "Binary") else TypedHeader(kind, value)
         origin = {"queue": system_attributes.get("DeadLetterQueueSourceArn", "").rpartition(":")[2]}
+        if trace := system_attributes.get(_TRACE_HEADER):
+            origin["trace_header"] = trace
         message = QueueMessage(
             raw_message["Body"].encode(),
             headers,
@@ -186,17 +193,25 @@ class SqsAdapter:
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         if batch:
             queue = self._settings.queue
-            copies = [
-                self._build_entry(self._with_label(item.message, ORIGIN_HEADER, queue), str(item.id)) for item in batch
-            ]
+            copies = []
+            for item in batch:
+                message = replace(item.message, origin={"trace_header": item.attributes.get(_TRACE_HEADER)})
+                copies.append(self._build_entry(self._with_label(message, ORIGIN_HEADER, queue), str(item.id)))
             outcomes = await self._send(self._settings.dead_queue, copies)
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
     async def depth(self) -> QueueDepth:
-        async def count(queue: str | None) -> int | None:
-            return int((await self._get_attributes(queue))["ApproximateNumberOfMessages"]) if queue else None
+        """Count the visible messages, and all dead letters, including those in flight or delayed."""
+        ready = (await self.activity(self._settings.queue)).ready
+        return QueueDepth(ready, sum(await self.activity(self._settings.dead)) if self._settings.dead else None)
 
-        return QueueDepth(await count(self._settings.queue), await count(self._settings.dead))
+    async def activity(self, queue: str) -> QueueActivity:
+        attributes = await self._get_attributes(queue)
+        return QueueActivity(
+            ready=int(attributes["ApproximateNumberOfMessages"]),
+            consumers=int(attributes.get("ApproximateNumberOfMessagesNotVisible", 0)),
+            delayed=int(attributes.get("ApproximateNumberOfMessagesDelayed", 0)),
+        )
 
     async def retry_window_s(self) -> float | None:
         """Return the seconds that SQS takes to dead-letter a failing message, or None if it never does."""

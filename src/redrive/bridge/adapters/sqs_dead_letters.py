@@ -37,6 +37,11 @@ class SqsDeadLetterReader(SqsAdapter):
             await asyncio.sleep(delay_s * random.uniform(0.5, 1.0))  # noqa: S311
         return await super()._call(operation, **arguments)
 
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
+        """Receive messages. The shortest poll can be falsely empty, so it is repeated once."""
+        batch = await super().receive(limit, wait_s, dead=dead)
+        return batch if batch or wait_s else await super().receive(limit, wait_s, dead=dead)
+
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Delete imported messages. Raises :class:`BrokerError` if any stays in the dead-letter queue."""
         try:

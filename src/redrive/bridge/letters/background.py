@@ -8,11 +8,13 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property, partial
 from typing import Final
 
+from redrive.bridge.adapters import open_broker
 from redrive.bridge.letters.importer import Importer, import_stopped_error, register
 from redrive.bridge.letters.readers import has_reports_queue
 from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
+from redrive.bridge.letters.watch import ReplayWatch
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -54,13 +56,16 @@ class _CapturedTasks(Duty):
         super().__init__(DutyKind.SILENT_TASKS, _WATCH_INTERVAL_S, subject=queue.name)
         self._importer = ReportImporter(ledger, queue) if has_reports_queue(queue) else None
         self._ledger, self._queue = ledger, queue
+        source = DeadLetterSource(foreign_letters.CAPTURED, queue, (queue,))
+        self._watch = ReplayWatch(ledger, source, queue, open_broker(queue))
 
     async def _run(self, final: bool) -> DutyResult:
         drained_at, importer = self._ledger.estimate(), self._importer
         if importer is not None and await importer.reader.has_reports():
             has_received = await importer.read_batch() is None
             return DutyResult(has_received, again_s=0.0 if has_received else importer.reader.poll_interval_s)
-        await in_thread(partial(reopen_silent_tasks, self._ledger, self._queue, drained_at=drained_at))()
+        if silent_seqs := set(await self._watch.review(drained_at)):
+            await in_thread(partial(reopen_silent_tasks, self._ledger, self._queue, seqs=silent_seqs))()
         return IDLE if importer is None else DutyResult(again_s=importer.reader.poll_interval_s)
 
     async def _close(self) -> None:
@@ -106,6 +111,8 @@ class _Import(Duty):
                 return DutyResult(has_imported, again_s=0.0)
         if is_watched:
             await importer.mark_drained(drained_at)
+        else:
+            await importer.close_completed(to_end=final)
         return DutyResult(again_s=POLL_INTERVAL_S if is_watched else 0.0)
 
     async def _close(self) -> None:

@@ -17,6 +17,7 @@ from redrive.bridge.letters import formats
 from redrive.bridge.letters.readers import open_reader
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
+from redrive.bridge.letters.watch import ReplayWatch
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import Topology
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
@@ -30,6 +31,8 @@ from redrive.worker.failures import FailureStreak
 BATCH_SIZE: Final = 100
 WATCH_S: Final = 60.0
 """Default watch period, for brokers that have no retry window of their own."""
+MAX_EMPTY_READS: Final = 45
+"""Reads of about 2 s for which an import awaits the messages that SQS still counts. Its counts can lag by a minute."""
 
 
 class Importer:
@@ -38,6 +41,7 @@ class Importer:
     def __init__(self, ledger: Ledger, source: DeadLetterSource, actor: str, reader: Broker | None = None) -> None:
         self._ledger, self._source, self._actor = ledger, source, actor
         self._broker = reader or open_reader(source.queue)
+        self._watches = [ReplayWatch(ledger, source, queue, self._broker) for queue in source.origins]
         self.counts = Counter[str]()
         """Running totals, under the names in :data:`redrive.bridge.letters.store.COUNTS`."""
 
@@ -56,13 +60,20 @@ class Importer:
         """
         await register(self._ledger, self._source)
         await self._ledger.transact(_limit_cache, "maintenance")
-        drained_at = None
+        drained_at, empty_reads = None, 0
         while drained_at is None:
             remaining = BATCH_SIZE if limit is None else limit - self.counts["imported"]
             if remaining <= 0:
                 return
             drained_at = await self.read_batch(size=min(remaining, BATCH_SIZE))
             progress(self.counts["imported"] + self.counts["already_imported"])
+            if drained_at is None:
+                empty_reads = 0
+            elif self._source.queue.kind == "sqs" and (hidden := await self.depth()):
+                drained_at, empty_reads = None, empty_reads + 1
+                if empty_reads >= MAX_EMPTY_READS:
+                    raise _hidden_messages_error(self._source.queue, self.counts["imported"], hidden)
+        await self.close_completed(to_end=True)
         await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_stop", None), "maintenance")
         await self.mark_drained(drained_at)
 
@@ -81,7 +92,14 @@ class Importer:
         A replay waits for a while to see whether a message fails again. This lets it end the waits that were over by
         ``at``.
         """
-        await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_drained", at), "maintenance")
+        for watch in self._watches:
+            await watch.review(at)
+
+    async def close_completed(self, *, to_end: bool) -> None:
+        """Close the dead letters of jobs that were retried in BullMQ and completed. Check all, or the next page."""
+        for watch in self._watches:
+            while watch.jobs and await watch.jobs.close_completed() and to_end:
+                pass
 
     async def _import_batch(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
         """Store and acknowledge the valid messages, then stop the import if any message was invalid."""
@@ -141,6 +159,14 @@ def _limit_cache(tx: Tx, now: int) -> None:
     """Keep SQLite from filling its page cache with payloads that the importing process never reads again."""
     if tx.dialect == "sqlite":
         tx.run(sql("foreign_small_cache"))
+
+
+def _hidden_messages_error(queue: QueueSettings, imported: int, hidden: int) -> Conflict:
+    return Conflict(
+        f"imported {imported:,}, but {queue.dead} still has {hidden:,} in flight or delayed",
+        param="queue",
+        hint=f"stop its other readers, wait for its visibility timeout, then run: redrive dead import {queue.name}",
+    )
 
 
 def import_stopped_error(name: str, reason: str) -> Conflict:

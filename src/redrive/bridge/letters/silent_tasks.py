@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import partial
 from typing import Final
 
@@ -15,9 +15,10 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
 from redrive.ledger.base import Ledger
-from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables import foreign_letters, watches
 from redrive.ledger.tables.foreign_letters import CAPTURED, SILENT_PREFIX
-from redrive.ledger.tx import Row, Tx
+from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import close_dead_letters
 from redrive.recovery.steps import SYSTEM_ACTOR
 
@@ -28,17 +29,15 @@ _BATCH_SIZE: Final = 20
 
 
 def reopen_silent_tasks(
-    ledger: Ledger, queue: QueueSettings, stop: threading.Event, drained_at: int | None = None
+    ledger: Ledger, queue: QueueSettings, stop: threading.Event, seqs: Collection[int] | None = None
 ) -> None:
     """Store a dead letter for each replayed task whose watch period has passed, because Celery may have lost it.
 
-    With ``drained_at``, the period must have passed by that time, because later results may still be in the broker.
+    With ``seqs``, consider only these tasks, because the others may still be waiting for a worker.
     """
     estimate = ledger.estimate()
-    while not stop.is_set() and ledger.read_sync(
-        lambda tx: _find_silent(tx, ledger_now(tx, estimate), queue, drained_at)
-    ):
-        if not ledger.transact_sync(partial(_reopen, ledger=ledger, queue=queue, drained_at=drained_at), "enqueue"):
+    while not stop.is_set() and ledger.read_sync(lambda tx: _find_silent(tx, ledger_now(tx, estimate), queue, seqs)):
+        if not ledger.transact_sync(partial(_reopen, ledger=ledger, queue=queue, seqs=seqs), "enqueue"):
             return
 
 
@@ -55,12 +54,16 @@ def close_reopened_tasks(tx: Tx, now: int, queue: QueueSettings, delivery_ids: I
         )
 
 
-def _find_silent(tx: Tx, now: int, queue: QueueSettings, drained_at: int | None) -> list[Row]:
-    prefer_index_scans(tx)
-    return list(tx.rows(sql("foreign_tasks_silent"), (queue.name, min(now, drained_at or now), _BATCH_SIZE)))
+def _find_silent(tx: Tx, now: int, queue: QueueSettings, seqs: Collection[int] | None) -> list[Row]:
+    messages = [message for message in watches.list_messages(tx, queue.name) if seqs is None or message.seq in seqs]
+    if not messages:
+        return []
+    deadline = now - foreign_letters.queues(tx)[queue.name].watch_us
+    batch = [message.seq for message in messages if message.published_at <= deadline][:_BATCH_SIZE]
+    return list(tx.rows(sql("foreign_tasks_silent"), (int_array(tx, batch),)))
 
 
-def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, drained_at: int | None) -> int:
+def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, seqs: Collection[int] | None) -> int:
     tx.rows(sql("foreign_queue_lock"), (queue.name,))  # Celery's workers report results under this lock
     letters = [
         BrokerDeadLetter(
@@ -80,7 +83,7 @@ def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, drained_at: 
             tenant=tenant,
             summary=f"task {task} may be lost or still queued: Celery reported no result",
         )
-        for seq, delivery_id, tenant, task, task_id, body_hash, expires_at in _find_silent(tx, now, queue, drained_at)
+        for seq, delivery_id, tenant, task, task_id, body_hash, expires_at in _find_silent(tx, now, queue, seqs)
     ]
     source = DeadLetterSource(CAPTURED, queue, (queue,))
     return insert_dead_letters(tx, now, ledger, source, letters, SYSTEM_ACTOR)["imported"]

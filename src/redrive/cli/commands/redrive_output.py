@@ -442,10 +442,10 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     if view.has_imports:
         output.note(
             "for imported messages, delivered means published, not seen again in the dead-letter queue; "
-            "for captured Celery tasks, it means succeeded"
+            "for BullMQ jobs and captured Celery tasks, it means succeeded"
         )
         if view.progress.in_flight:
-            output.note("published messages stay under way until their watch period ends; a worker must be running")
+            output.note("published messages stay under way until their consumer has run them; a worker must be running")
     if view.failed:
         output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):

@@ -11,7 +11,7 @@ from typing import Any
 
 from amqp.exceptions import MessageNacked, NotFound
 from kombu.common import maybe_declare
-from kombu.exceptions import EncodeError, SerializerNotInstalled
+from kombu.exceptions import ChannelError, EncodeError, SerializerNotInstalled
 
 from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
@@ -20,6 +20,7 @@ from redrive.contrib.celery.messages import from_stored, route_of
 from redrive.contrib.celery.reports import TaskRoute
 from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.domain.watch import QueueActivity
 from redrive.errors import PayloadInvalid
 from redrive.process.threads import to_daemon_thread
 
@@ -136,6 +137,27 @@ class CeleryAdapter:
         except Exception as error:  # each transport has its own exceptions
             raise self._error(Category.CONNECT, error) from None
         return QueueDepth(None, None)
+
+    def queue_of(self, message: QueueMessage) -> str:
+        return route_of(message).queue or ""
+
+    async def activity(self, queue: str) -> QueueActivity:
+        """Count a Celery queue's tasks. Only RabbitMQ also reveals its consumers."""
+
+        def count() -> QueueActivity:
+            with self._connect() as connection:
+                try:
+                    state = connection.default_channel.queue_declare(queue, passive=True)
+                except ChannelError as error:
+                    if str(error.reply_code) != "404":
+                        raise
+                    return QueueActivity(ready=0, consumers=0)  # Redis deletes an empty queue
+            return QueueActivity(ready=state.message_count, consumers=state.consumer_count)
+
+        try:
+            return await asyncio.wait_for(to_daemon_thread(count), self._settings.timeout)
+        except Exception as error:  # each transport has its own exceptions
+            raise self._error(Category.CONNECT, error) from None
 
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         raise BrokerError(f"queue {self._settings.name}: Celery's queues cannot be read", Category.POLICY)

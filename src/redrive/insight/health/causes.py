@@ -13,6 +13,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import MINUTE, SECOND
+from redrive.domain.watch import StallReason
 from redrive.insight.health import wording
 from redrive.insight.health.activity import FleetActivity
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
@@ -25,7 +26,9 @@ from redrive.ledger.stats import backlog
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, find_hangs
 from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tables import watches
 from redrive.ledger.tables.pools import Coverage
+from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.tx import Tx
 
 BEHIND_HANG_US: Final = 30 * SECOND
@@ -34,6 +37,8 @@ OVERDUE_US: Final = 5 * MINUTE
 """Time after which a due delivery is reported, whatever the cause. Matches the ``RedriveOldestDueTooOld`` alert."""
 LONG_WAIT_US: Final = 30 * MINUTE
 """Time after which waiting for attempts that seem healthy, or in an overload, is an incident."""
+_STALL_US: Final = 3 * SECOND
+"""Time that a consumer has to receive a replayed message before the wait is reported."""
 INCIDENT, WARNING, INFO = BlockerSeverity
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
 
@@ -137,6 +142,21 @@ class CauseFinder:
         )
         since_at = head.at if queue.replay is None else queue.replay.decided_at or queue.replay.created_at
         return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, since_at, describe, detail=str(queue.key_id))
+
+    def of_stalls(self) -> Iterator[tuple[QueueStall, Cause]]:
+        """Yield the replayed messages that have not reached their consumers, with the cause."""
+        for stall in watches.list_stalls(self._tx):
+            if self._tenant in (None, stall.tenant) and self._now - stall.since_at >= _STALL_US:
+                is_stopped = stall.reason in (StallReason.PAUSED, StallReason.NO_CONSUMER)
+                cause = Cause(
+                    code=BlockerCode.NOT_CONSUMED,
+                    severity=WARNING if is_stopped or self._now - stall.since_at >= LONG_WAIT_US else INFO,
+                    scope=CauseScope("destination", stall.destination),
+                    since_at=stall.since_at,
+                    describe=partial(wording.not_consumed, stall),
+                    detail=f"{stall.reason} {stall.broker_queue}",
+                )
+                yield stall, cause
 
     def of_hang(self, hang: Hang, if_uncertain: BlockerSeverity = INFO) -> Cause:
         """Return the cause for a hang. One long call looks like a hang, so the harm decides unless it is certain."""

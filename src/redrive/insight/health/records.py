@@ -25,6 +25,8 @@ class BlockerCode(enum.StrEnum):
     """Due work does not start, and no other blocker explains it."""
     PAUSED = "paused"
     """An operator has paused the scope."""
+    NOT_CONSUMED = "not_consumed"
+    """Replayed messages wait in a broker's queue that is paused, has no consumer or has a backlog."""
     OVERLOAD = "overload"
     """Work arrives faster than the workers or a limit allow it to run."""
     CONCURRENCY = "concurrency"

@@ -73,6 +73,7 @@ def survey_health(
     survey.add_backlog()
     survey.add_closed_scopes()
     survey.add_hangs()
+    survey.add_stalls()
     survey.add_stopped_sequences()
     is_complete = survey.add_failures(failures)
     if within == _EVERYTHING:
@@ -152,6 +153,11 @@ class _Survey:
                 self.blockers.add(
                     self._finder.of_hang(hang, WARNING if behind else INFO), Count(behind), example, hang.tenants
                 )
+
+    def add_stalls(self) -> None:
+        for stall, cause in self._finder.of_stalls():
+            if self._within in (_EVERYTHING, gate_of(cause.scope), Gate(GateKind.TENANT, stall.tenant)):
+                self.blockers.add(cause, Count(stall.size), tenants=[stall.tenant])
 
     def add_stopped_sequences(self) -> None:
         queues = {queue.seq: queue for queue in backlog.stopped_sequences(self._tx, self._tenant)}

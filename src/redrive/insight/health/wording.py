@@ -11,6 +11,7 @@ from redrive.domain.handlers import runs_user_code
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
+from redrive.domain.watch import StallReason
 from redrive.insight import capacity
 from redrive.insight.health.records import BlockerCode
 from redrive.ledger.limits import gates
@@ -22,6 +23,7 @@ from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestina
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
@@ -181,6 +183,17 @@ def awaits_replay(subject: str, replay: RedriveView) -> Wording:
         command = f"redrive replay start {replay.id}"
         return Wording(f"{summary}, which has not started", f"{alternative} start it", command)
     return Wording(summary, "a running worker will continue the sequence")
+
+
+def not_consumed(stall: QueueStall) -> Wording:
+    state, remedy = {
+        StallReason.PAUSED: ("is paused", "resume the queue in BullMQ"),
+        StallReason.NO_CONSUMER: ("has no active consumer", "start the queue's consumer"),
+        StallReason.BACKLOG: ("has a backlog", "wait or add consumers"),
+        StallReason.HIDDEN_DEAD_LETTERS: ("has dead letters in flight", "stop other readers of its dead-letter queue"),
+    }[StallReason(stall.reason)]
+    summary = f"replayed messages wait for the broker's queue {stall.broker_queue}, which {state}"
+    return Wording(summary, f"{remedy}, and the replay continues by itself; check again", "redrive status")
 
 
 def held(group: BacklogGroup) -> Wording:

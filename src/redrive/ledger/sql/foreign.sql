@@ -29,7 +29,7 @@ SET source = excluded.source, origin = excluded.origin, idempotent = excluded.id
 SELECT queue FROM {schema}.foreign_queue WHERE queue = $1::text FOR UPDATE
 
 -- name: foreign_queue_drained
--- $1 queue $2 start of a read that reached the end of the dead-letter queue
+-- $1 queue $2 the publishing time up to which messages have been watched without failing, plus the watch period
 UPDATE {schema}.foreign_queue SET drained_at = $2::bigint WHERE queue = $1::text AND stopped IS NULL
 
 -- name: foreign_queue_stop
@@ -131,13 +131,48 @@ DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_watch_ends
 -- The earliest end of the watch period of a message that a replay has published. A copy's queue is its destination.
-SELECT min((SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq)
-           + (SELECT q.watch_us FROM {schema}.foreign_queue q
-              WHERE q.stopped IS NULL
-                AND q.queue = coalesce((SELECT f.queue FROM {schema}.foreign_letter f WHERE f.seq = i.seq), i.destination)))
+-- A message that had no result by then is due again one period after the latest observation.
+SELECT min((SELECT q.watch_us + (SELECT max(CASE WHEN q.observed_at >= a.ended_at + q.watch_us THEN q.observed_at
+                                                 ELSE a.ended_at END) FROM {schema}.attempt a WHERE a.seq = i.seq)
+            FROM {schema}.foreign_queue q
+            WHERE q.stopped IS NULL
+              AND q.queue = coalesce((SELECT f.queue FROM {schema}.foreign_letter f WHERE f.seq = i.seq), i.destination)))
 FROM {schema}.redrive_item i
 WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue) AND i.state = 'under_way'
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = i.seq) IN (2, 3)
+
+-- name: foreign_watch_messages
+-- A queue's published messages that have no result, as watches.WatchedMessage. $1 queue
+SELECT i.seq, i.redrive, (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = i.seq),
+       (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq),
+       coalesce((SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq), i.at)
+FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
+WHERE i.state = 'under_way' AND f.seq = i.seq AND f.queue = $1::text AND s.seq = i.seq AND s.disposition IN (2, 3)
+  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') = 0
+  AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
+
+-- name: foreign_watch_clocks
+-- $1 queue
+SELECT watch_clocks FROM {schema}.foreign_queue WHERE queue = $1::text
+
+-- name: foreign_watch_save
+-- Unchanged stalls keep their stored value, which PostgreSQL then does not write again.
+-- $1 queue $2 clocks $3 stalls $4 now
+UPDATE {schema}.foreign_queue
+SET watch_clocks = $2::text, stalls = CASE WHEN stalls = $3::text THEN stalls ELSE $3::text END, observed_at = $4::bigint
+WHERE queue = $1::text
+
+-- name: foreign_watch_stalls
+SELECT stalls FROM {schema}.foreign_queue WHERE stalls IS NOT NULL
+
+-- name: foreign_watch_replays
+SELECT redrive FROM {schema}.redrive WHERE state = 'releasing'
+
+-- name: foreign_open_page
+-- The number and seq of a queue's next open dead letters. $1 queue $2 after this dead letter $3 limit
+SELECT x.dead_letter, x.seq FROM {schema}.dead_letter x
+WHERE x.state = 'open' AND x.destination = $1::text AND x.dead_letter > $2::bigint
+ORDER BY x.dead_letter LIMIT $3::bigint
 
 -- name: foreign_watched
 -- Count a replay's imported messages that are published and have no result yet. Captured Celery tasks are left
@@ -150,10 +185,10 @@ WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
          AND f.queue NOT IN (SELECT queue FROM {schema}.foreign_queue WHERE source = 'celery')) IN (2, 3)
 
 -- name: foreign_tasks_succeeded
--- A replay's published Celery tasks that have succeeded and not failed again: the dead letter and the release time.
+-- A replay's published tasks and jobs that have succeeded and not failed again: the dead letter and the release time.
 -- $1 redrive $2 limit
 SELECT i.dead_letter, i.at FROM {schema}.redrive_item i
-WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue WHERE source = 'celery')
+WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
   AND i.redrive = $1::bigint AND i.state = 'under_way'
   AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') > 0
   AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
@@ -162,18 +197,14 @@ WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue WHERE source = 'celery')
        WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = i.redrive
 ORDER BY i.dead_letter LIMIT $2::bigint
 
--- name: foreign_tasks_silent
--- A queue's replayed Celery tasks that have outlasted the watch period without a result. $1 queue $2 now $3 limit
-SELECT f.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = f.seq),
-       (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq), f.task, f.job_id, f.body_hash, f.expires_at
-FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter f
-WHERE i.state = 'under_way' AND f.seq = i.seq AND f.queue = $1::text
-  AND (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq)
-      <= $2::bigint - (SELECT q.watch_us FROM {schema}.foreign_queue q WHERE q.queue = $1::text)
-  AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = i.seq) IN (2, 3)
-  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') = 0
-  AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
-LIMIT $3::bigint
+-- name: foreign_tasks_silent (postgres)
+-- The details of replayed Celery tasks that have reported no result. $1 seqs
+SELECT f.seq, d.delivery_id, d.tenant, f.task, f.job_id, f.body_hash, f.expires_at
+FROM {schema}.foreign_letter f CROSS JOIN {schema}.delivery d WHERE d.seq = f.seq AND f.seq = ANY ($1::text::bigint[])
+
+-- name: foreign_tasks_silent (sqlite)
+SELECT f.seq, d.delivery_id, d.tenant, f.task, f.job_id, f.body_hash, f.expires_at
+FROM foreign_letter f CROSS JOIN delivery d WHERE d.seq = f.seq AND f.seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_open_letter
 -- The open dead letter of the message with a foreign ID. $1 queue $2 foreign ID

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, replace
 from typing import Final, NamedTuple
 
-from redrive.domain.message import decode
+from redrive.domain.message import QueueMessage, decode
 from redrive.domain.origin import Origin, Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.ledger.statements import sql
@@ -16,7 +16,7 @@ from redrive.ledger.tx import Tx, int_array
 CAPTURED: Final = "celery"
 """The ``source`` of a queue of captured Celery tasks, whose workers report the result of each replay."""
 TASK_SUCCEEDED: Final = "task_succeeded"
-"""Transition kind of a replayed Celery task that its worker has completed."""
+"""Transition kind of a replayed Celery task or BullMQ job that its worker has completed."""
 UNKNOWN_ORIGIN: Final = "?"
 SILENT_PREFIX: Final = "no result of "
 """Start of the foreign ID of a dead letter that stands in for the missing result of a replayed Celery task."""
@@ -115,6 +115,17 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
             origin = _locate_origin(row, payload, topologies[row.queue])
             dead_letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
     return dead_letters
+
+
+def read_messages(tx: Tx, seqs: Collection[int]) -> Iterator[tuple[int, QueueMessage]]:
+    """Yield the seq and content of imported messages, except those whose payloads are deleted or damaged."""
+    rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
+    for seq, payload in read_payloads(tx, {row.seq: row.size for row in rows if row.size}):
+        try:
+            message = decode(payload)
+        except (ValueError, TypeError, KeyError):
+            continue
+        yield seq, message
 
 
 def has_any(tx: Tx) -> bool:

@@ -47,6 +47,7 @@ async def fail_on_bullmq():
         raise ConnectionError
 
     queue, worker = bullmq.Queue(QUEUE, BULLMQ), bullmq.Worker(QUEUE, process, BULLMQ)
+    await queue.client.hset(queue.toKey("meta"), "version", "bullmq:6.9.0")  # as Node does
     await queue.add("welcome", {"user": 3})
     while not await queue.getJobCountByTypes("failed"):
         await asyncio.sleep(0.01)
@@ -64,6 +65,10 @@ async def read():
     print(message["Body"], attributes["amount"], attributes["redrive-id"]["StringValue"][:4])
     queue = bullmq.Queue(QUEUE, BULLMQ)
     print([(job.name, job.data) for job in await queue.getJobs(["waiting"])], await queue.getJobCountByTypes("failed"))
+    worker = bullmq.Worker(QUEUE, lambda job, token: asyncio.sleep(0), BULLMQ)
+    while not await queue.getJobCountByTypes("completed"):
+        await asyncio.sleep(0.01)
+    await worker.close(force=True)
     await queue.close()
     print([channel.queue_declare(name, passive=True).method.message_count for name in (QUEUE, DEAD)])
 

@@ -1,6 +1,7 @@
-"""Replay the dead letters of every queue, wait for the results and print them."""
+"""Replay the dead letters of every queue, and wait until they are published."""
 
 import time
+from pathlib import Path
 
 from shop import app
 
@@ -14,8 +15,7 @@ with app:
         time.sleep(0.05)
     selections = [Selection(DeadFilter(destination=name), doubts_settled=True) for name in sorted(app.queues)]
     replays = [app.plans.create(selection, reason="fixed", start=True).id for selection in selections]
-    while app.releases.going_out():
+    Path("replays.txt").write_text(" ".join(replays))
+    while app.operations.status().dispositions["delivered"].count < len(replays):
         assert time.monotonic() < deadline
         time.sleep(0.05)
-    for replay in map(app.plans.show, replays):
-        print(replay.state, replay.selected, replay.delivered, replay.failed, replay.skipped)

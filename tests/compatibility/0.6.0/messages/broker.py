@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import sys
 import time
 from pathlib import Path
@@ -24,6 +25,7 @@ def fill():
     channel.confirm_delivery()
     for name in ("inbox", "orders", "spare"):
         channel.queue_declare(f"{PREFIX}-{name}-dlq", durable=True)
+        channel.queue_declare(f"{PREFIX}-{name}-received", durable=True)
         arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{PREFIX}-{name}-dlq"}
         channel.queue_declare(f"{PREFIX}-{name}", durable=True, arguments=arguments)
     channel.queue_bind(f"{PREFIX}-inbox", "amq.topic", f"{PREFIX}.paid")
@@ -37,6 +39,18 @@ def fill():
     )
 
 
+def receive():
+    """Act as the other service's consumer, and keep its messages for ``read``."""
+
+    def keep(channel, method, properties, body):
+        channel.basic_publish("", f"{method.consumer_tag}-received", body, properties)
+
+    for name in ("orders", "spare"):
+        channel.basic_consume(f"{PREFIX}-{name}", keep, auto_ack=True, consumer_tag=f"{PREFIX}-{name}")
+    with socket.create_server(("127.0.0.1", int(os.environ["PORT"]))):  # tells the session to continue
+        channel.start_consuming()
+
+
 def consumed():
     (job,) = wait_for(lambda: app.operations.search(DeliveryFilter(handler="receive")).items)
     print(json.dumps({"key": job.key, "result": app.results.wait(job.id, 60)}))
@@ -46,7 +60,7 @@ def read():
     results = {"export": [json.loads(line) for line in Path("orders.jsonl").read_text().splitlines()]}
     for name, count in (("orders", 2), ("spare", 1)):
         messages = []
-        for _, properties, body in channel.consume(f"{PREFIX}-{name}", auto_ack=True, inactivity_timeout=60):
+        for _, properties, body in channel.consume(f"{PREFIX}-{name}-received", auto_ack=True, inactivity_timeout=60):
             messages.append([repr(body), properties.content_type, properties.headers["redrive-id"][:4]])
             if len(messages) == count:
                 break
