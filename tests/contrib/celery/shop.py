@@ -213,3 +213,13 @@ unstored.backend = FullBackend(app)
 def disconnect(state, queue):
     if queue == app.conf.task_default_queue:
         state.consumer.connection.connection.sock.shutdown(socket.SHUT_RDWR)
+
+
+@app.task(bind=True, acks_late=True, default_retry_delay=0)
+def recover(task, tenant):
+    """Once fixed, succeeds in a second run, which is a retry or a redelivery."""
+    if not is_fixed():
+        raise KeyError
+    if not Path(tenant).exists():
+        Path(tenant).touch()
+        raise task.retry() if tenant == "retried" else Reject(requeue=True)

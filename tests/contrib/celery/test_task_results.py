@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import redis
 from tests.support.celery_shop import Shop
-from tests.support.cli_rig import until
+from tests.support.cli_rig import ok, until
 
 pytestmark = pytest.mark.full
 KILL_AT_ACK = """
@@ -118,5 +118,25 @@ def test_replay_has_the_result_of_the_replacement(shop: Shop) -> None:
         replay = shop.replay()
         until(lambda: len(open_keys(shop)) == 2 * len(shapes))
         until(lambda: shop.app.plans.show(replay.id).delivered >= len(shapes))
+    timelines = [ok("show", letter.delivery).out for letter in shop.dead_letters(1)]
+    assert sum("belongs to a chord" in timeline for timeline in timelines) == 2
     replay = shop.app.plans.show(replay.id)
     assert (replay.delivered, replay.failed) == (len(shapes), len(shapes))
+
+
+@pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url", "sqs_url"])
+def test_retried_or_redelivered_success_closes_the_dead_letter(
+    shop: Shop, broker: str, request: pytest.FixtureRequest
+) -> None:
+    shop.settings["broker_url"] = request.getfixturevalue(broker).replace("http", "sqs")
+    if broker == "sqs_url":
+        options = {"region": "us-east-1", "is_secure": False, "wait_time_seconds": 1, "visibility_timeout": 5}
+        shop.settings["broker_transport_options"] = options
+    shop.producer.conf.update(shop.settings)
+    shop.configure(capture={})
+    with shop.celery_worker():
+        for expected in (["redelivered", "retried"], []):
+            for name in ("redelivered", "retried"):
+                shop.send("recover", kwargs={"tenant": name}, task_id=name)
+            until(lambda keys=expected: open_keys(shop) == keys)
+            Path("fixed").touch()
