@@ -104,14 +104,14 @@ class CeleryAdapter:
         try:
             if _publish(channel, message, route):
                 return DELIVERED
-            error = BrokerError(
+            refusal = BrokerError(
                 f"queue {self._settings.name}: the broker has no queue for {route.queue or route.exchange!r}",
                 Category.REJECTED,
                 hint="start a Celery worker for that queue, which declares it",
             )
         except MessageNacked:
-            error = self._failures.error(Category.REJECTED, MessageNacked.__name__)
-        return self._failures.outcome(error)
+            refusal = self._failures.error(Category.REJECTED, MessageNacked.__name__)
+        return self._failures.outcome(refusal)
 
     @contextlib.contextmanager
     def _connect(self) -> Iterator[Any]:
