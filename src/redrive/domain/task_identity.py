@@ -41,15 +41,25 @@ def fingerprint(message: QueueMessage) -> str | None:
         "typed_headers": captured.get("typed_headers"),
         "body": hashlib.sha256(task.body).hexdigest(),
     }
-    headers = {
-        name: value
-        for name, value in task.headers.items()
-        if name not in _RUN_HEADERS and not name.startswith(_RUN_HEADER_PREFIXES) and value not in (None, {})
-    }
+    headers = _stable_headers(task.headers)
+    if isinstance(nested := headers.get("headers"), Mapping):  # Sentry repeats its headers there
+        headers = _stable_headers(headers | {"headers": _stable_headers(nested)})
     try:
         return hashlib.sha256(encode(QueueMessage(b"", headers, message.group, details))).hexdigest()
     except PayloadInvalid:
         return None
+
+
+def _stable_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the headers that all runs of a task share. W3C baggage can name a tenant beside a tracer's entries."""
+    if isinstance(baggage := headers.get("baggage"), str):
+        entries = {entry.strip() for entry in baggage.split(",")}
+        headers = {**headers, "baggage": sorted(entry for entry in entries if not entry.startswith("sentry-")) or None}
+    return {
+        name: value
+        for name, value in headers.items()
+        if name not in _RUN_HEADERS and not str(name).startswith(_RUN_HEADER_PREFIXES) and value not in (None, {})
+    }
 
 
 def task_key(queue: str, origin: str, tenant: str, work: str | None) -> str | None:

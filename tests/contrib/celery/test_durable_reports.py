@@ -353,3 +353,13 @@ def test_release_0_6_0_decodes_new_reports_and_its_own_are_replayed(site: Site, 
         site.app.run(burst=True)
         message = until(lambda: tasks.get(no_ack=True), 10)
         assert (message.headers["id"], message.payload[0]) == ("old", [7])
+
+
+@pytest.mark.usefixtures("broken_broker")
+def test_failure_with_invalid_unicode_is_stored(site: Site) -> None:
+    site.app.init()
+    reports, invalid = site.new_writer(), "a\udc80\0"
+    reports.add(replace(failure("task-1"), route=TaskRoute(invalid, "", invalid)))
+    reports.add(replace(failure("task-2"), content_type=invalid))
+    reports.add(replace(failure("task-3"), name=invalid, error=invalid, headers={"argsrepr": invalid}))
+    assert site.stored_ids() == ["task-1", "task-2", "task-3"]

@@ -44,6 +44,8 @@ def to_stored(failure: TaskMessage, queue: str) -> tuple[QueueMessage, str | Non
                 details[name] = kombu_json.dumps(values)
     except Exception:  # the encoders that an application registers can raise anything
         problem = "a header or property has a value that JSON cannot represent"
+    if not _is_storable(details | properties):
+        details, properties, problem = {}, {}, "its queue name or content type is not valid Unicode"
     if failure.body is None:
         problem = "the task sets redrive_capture=False"
     elif len(failure.body) > MAX_BODY:
