@@ -95,6 +95,7 @@ on_sqlite = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 
 
 @pytest.mark.slow
+@pytest.mark.promise("import-watch-needs-consumer")
 def test_canary_waits_until_a_rabbitmq_consumer_has_had_it_for_the_watch_period(project, rabbitmq_url):
     rabbit = project.stack.enter_context(closing(Rabbit(rabbitmq_url)))
     rabbit.fail([b"1", b"2", b"3"])

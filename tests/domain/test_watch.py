@@ -20,6 +20,7 @@ HISTORIES = {
 
 
 @pytest.mark.parametrize("history", HISTORIES)
+@pytest.mark.promise("import-watch-needs-consumer")
 def test_watch_ends_one_period_after_the_message_could_run(history: str) -> None:
     activity_at, expected_s = HISTORIES[history]
     clock, ended_s = WatchClock(), None

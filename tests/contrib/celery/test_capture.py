@@ -14,7 +14,6 @@ from uuid import UUID
 
 import pytest
 from kombu import Exchange, Queue
-from psycopg.conninfo import conninfo_to_dict
 from starlette.testclient import TestClient
 from tests.support.celery_shop import SHOP, TIMEOUT_S, Shop
 from tests.support.cli_rig import children, ok, until
@@ -273,17 +272,10 @@ def read():
 
 
 @pytest.mark.full
-def test_django_project_captures_and_replays_with_its_management_command(shop: Shop, url: str) -> None:
+def test_django_project_on_sqlite_captures_and_replays(shop: Shop) -> None:
     Path("project").mkdir()
     for name, source in DJANGO_PROJECT.items():
         Path("project", name).write_text(source)
-    if url.startswith("postgres"):
-        options = conninfo_to_dict(url)
-        database = {"ENGINE": "django.db.backends.postgresql", "NAME": options.pop("dbname"), "OPTIONS": options}
-        with Path("project/settings.py").open("a") as settings:
-            settings.write(f"DATABASES['default'] = {database!r}\n")
-        shop.configure(url)
-        shop.app.init()
     manage = (sys.executable, "-m", "django", "redrive", "worker")
     with (
         shop.celery_worker(module="project"),

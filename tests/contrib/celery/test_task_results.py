@@ -81,6 +81,7 @@ def test_task_that_finishes_during_a_warm_shutdown_is_not_captured(shop: Shop, p
     assert shop.app.operations.verify().checked == 0
 
 
+@pytest.mark.promise("celery-shutdown-keeps-failures")
 def test_failure_is_reported_before_its_message_is_acknowledged(shop: Shop) -> None:
     Path("killed.py").write_text(Path("shop.py").read_text() + KILL_AT_ACK)
     with shop.celery_worker("--pool", "threads", module="killed") as worker:
@@ -104,6 +105,7 @@ def test_first_run_that_outlives_its_connection_closes_the_dead_letter_of_the_se
         until(lambda: not open_keys(shop))
 
 
+@pytest.mark.promise("celery-replay-needs-evidence")
 def test_replay_has_the_result_of_the_replacement(shop: Shop) -> None:
     shop.configure(celery={"result_backend": shop.settings["broker_url"]})
     shapes = ("task", "chain", "group", "chord", "nested")
