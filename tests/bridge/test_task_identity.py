@@ -325,3 +325,36 @@ def test_cli_and_console_name_the_task_warn_about_chords_and_show_no_retry_budge
         assert "chord" in browser.get("/recover", params=group.filters).text
         assert "24 attempts" not in browser.get(f"/deliveries/{group.example}").text
         assert "0 of 24" not in browser.get("/deliveries").text
+
+
+def preview_without_idempotence(rig: TaskRig, *deliveries: str) -> tuple[int, dict[str, int]]:
+    rig.harness.change("UPDATE @foreign_queue SET idempotent = 0")
+    preview = rig.app.plans.preview(Selection(deliveries=deliveries or None, doubts_settled=True))
+    return preview.selected, preview.left_out
+
+
+@on_sqlite_in_ci
+def test_retries_with_changed_messages_replay_once_unless_selected_by_id(rig: TaskRig) -> None:
+    generated_id = str(uuid.uuid4())
+    rig.report(failure(id=generated_id, body=b"cipher 1"), failure(published_at=1))
+    first_ids = rig.open_ids()
+    rig.report(failure(id=generated_id, body=b"cipher 2"), failure(published_at=2))
+    rig.report(failure(body=b"other work"), replace(failure(id=generated_id), tenant="zenith"))
+    assert preview_without_idempotence(rig) == (4, {"possible_duplicate": 2})
+    rig.report()
+    rig.publish(rig.start(*first_ids))
+    assert preview_without_idempotence(rig) == (2, {"possible_duplicate": 2})
+    assert preview_without_idempotence(rig, *rig.open_ids()) == (4, {})
+
+
+@on_sqlite_in_ci
+def test_task_that_the_broker_still_holds_waits_for_its_next_run_or_the_timeout(rig: TaskRig) -> None:
+    held = [replace(failure(id=name), started_at=EARLIER, returns_by=START + MINUTE) for name in "abc"]
+    reruns = [replace(failure(START, id=name), started_at=START) for name in "ab"]
+    rig.report(reruns[0])
+    rig.report(*held)
+    assert preview_without_idempotence(rig) == (1, {"may_be_queued": 2})
+    rig.report(reruns[1])
+    assert preview_without_idempotence(rig) == (2, {"may_be_queued": 1})
+    rig.harness.pass_time(MINUTE)
+    assert preview_without_idempotence(rig) == (3, {})

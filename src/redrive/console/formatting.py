@@ -118,8 +118,12 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "Discard any that remain after that replay",
     ),
     ExclusionReason.MAY_BE_QUEUED: (
-        "The task's last replay may still be in Celery's queue, so it could run twice",
-        "Wait until Celery has drained the queue, then replay each remaining task from its own page",
+        "Celery's broker may still deliver the task, so it could run twice",
+        "Wait for the queue to drain and its visibility timeout to pass, then replay each task from its own page",
+    ),
+    ExclusionReason.POSSIBLE_DUPLICATE: (
+        "Same name and ID as another replayed Celery task, but a different message",
+        "Discard it, or replay it from its own page if it is separate work",
     ),
     ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
     ExclusionReason.UNKNOWN_ORIGIN: (

@@ -13,7 +13,7 @@ def missing_message_hint(handler: str, error: str | None, message: str | None) -
     if not error or message or handler in (WEBHOOK, *SWEEPS):
         return None
     if handler.startswith(QUEUE_PREFIX):
-        remedy = "for imported failures, set store_error_message = true on the queue"
+        remedy = "set store_error_message = true on the queue, or pass store_error_message=True to Celery's capture()"
     else:
         remedy = "set store_error_message = true in redrive.toml or on the handler, and restart the workers"
     return f"no exception message was stored; to store future messages, redacted and visible to viewers, {remedy}"

@@ -63,11 +63,13 @@ class ExclusionReason(enum.StrEnum):
     NO_CELERY_SENDER = "no_celery_sender"
     """Workers are running, but none has loaded the Celery application that can send the captured task."""
     MAY_BE_QUEUED = "may_be_queued"
-    """An earlier replay of the Celery task has no result, and may still run. To replay it anyway, select it by ID."""
+    """The broker may still hold the Celery task or its last replay. To replay it anyway, select it by ID."""
     BATCH_CANCELLED = "batch_cancelled"
     """The job is a member of a batch that was cancelled."""
     DUPLICATE = "duplicate"
     """The Celery task or BullMQ job is, or was, replayed through another of its dead letters."""
+    POSSIBLE_DUPLICATE = "possible_duplicate"
+    """A different message with the Celery task's name and ID is, or was, replayed. To replay both, select it by ID."""
 
 
 class ReplayEligibility(NamedTuple):

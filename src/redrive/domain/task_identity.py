@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
@@ -15,6 +16,7 @@ from redrive.domain.message import ID_HEADER, QueueMessage, encode
 from redrive.errors import PayloadInvalid
 
 _BULLMQ: Final = "bullmq:"
+_GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _RUN_HEADERS: Final = frozenset(
     {
         *("lang", "shadow", "eta", "expires", "group", "group_index", "retries", "timelimit", "root_id", "parent_id"),
@@ -68,6 +70,14 @@ def task_key(queue: str, origin: str, tenant: str, work: str | None) -> str | No
         return None
     owner = None if work.startswith(_BULLMQ) else tenant  # a job's tenant is inferred from its changing data
     return hashlib.sha256(json.dumps([queue, origin, owner, work]).encode()).hexdigest()[:32]
+
+
+def similarity_key(queue: str, tenant: str, name: str | None, task_id: str, body_hash: str) -> str:
+    """Return the key of dead letters that are probably one task, although a retry has changed its headers or bytes.
+
+    They are never merged, because an application can also reuse a UUID for different work.
+    """
+    return json.dumps([queue, tenant, name, task_id, None if _GENERATED_ID.fullmatch(task_id) else body_hash])
 
 
 def unwrap_celery_task(message: QueueMessage) -> QueueMessage | None:

@@ -41,6 +41,7 @@ from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
+from redrive.recovery.task_duplicates import TaskDuplicates
 
 MAX_PLAN_SIZE: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
@@ -341,11 +342,8 @@ class PreviewBuilder:
         """IDs of the imported messages that another plan resends, or replays to another queue."""
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
-        self.task_keys: dict[int, str] = {}
-        """The task keys of the current page's dead letters that may have duplicates, by seq."""
-        self.duplicate_seqs: set[int] = set()
-        """Seqs of the current page whose tasks are left to another replay."""
-        self.selected_tasks: set[str] = set()
+        self.duplicates, self.possible_duplicates = TaskDuplicates(), TaskDuplicates()
+        self.awaiting_redelivery: set[int] = set()
         self.chord_seqs: set[int] = set()
         self.chord_members = 0
         self.withdrawn: dict[int, ExclusionReason] = {}
@@ -423,17 +421,12 @@ class PreviewBuilder:
     def _load_tasks(self) -> None:
         """Find the duplicates and chord members among the current page's imported messages."""
         self.chord_seqs = foreign_tasks.chord_members(self.tx, self.imported)
-        tasks = foreign_tasks.shared_histories(self.tx, self.imported)
-        self.task_keys = {seq: task.key for seq, task in tasks.items()}
-        keys = {letter.seq: task.key for task in tasks.values() for letter in task.open_letters}
-        planned = redrives.other_replays(self.tx, self.now, self.ignored_replay, keys) if keys else []
-        planned_keys = {keys[seq] for seq, _, _ in planned}
-        self.duplicate_seqs = {
-            seq
-            for seq, task in tasks.items()
-            for letter in task.letters
-            if letter.seq == seq and (task.key in planned_keys or task.is_replayed_elsewhere(letter))
-        }
+        self.awaiting_redelivery = foreign_tasks.awaiting_redelivery(self.tx, self.now, self.imported)
+        for duplicates, find in (
+            (self.duplicates, foreign_tasks.shared_histories),
+            (self.possible_duplicates, foreign_tasks.similar_histories),
+        ):
+            duplicates.load_page(self.tx, self.now, self.ignored_replay, find(self.tx, self.imported))
 
     def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
         """Count earlier replays of the deliveries that may have reached the replay limit, or their last replay.
@@ -552,9 +545,7 @@ class PreviewBuilder:
         )
         imported = self.imported.get(seq)
         if imported is not None:
-            facts = self._with_import(facts, dead_letter, imported)
-            if seq in self.duplicate_seqs or self.task_keys.get(seq) in self.selected_tasks:
-                facts = facts._replace(obstacle=ExclusionReason.DUPLICATE)
+            facts = self._with_import(facts, seq, dead_letter, imported)
         facts = self._adjust(facts, seq, dead_letter)
         retryable = is_retryable(facts, policy)
         include_as_retry = retryable and self.selection.include_retryable
@@ -572,9 +563,10 @@ class PreviewBuilder:
         if exclusion is not None:
             self._add_excluded(dead_letter, exclusion, facts.generation, retryable=retryable)
             return
-        if seq in self.task_keys:
-            self.selected_tasks.add(self.task_keys[seq])
-        self.chord_members += seq in self.chord_seqs
+        if imported is not None:
+            self.duplicates.select(seq)
+            self.possible_duplicates.select(seq)
+            self.chord_members += seq in self.chord_seqs
         self.retryable += include_as_retry
         self.last_replay += facts.generation + 1 >= MAX_GENERATIONS
         in_doubt = dead_letter.ambiguous
@@ -619,14 +611,17 @@ class PreviewBuilder:
         return facts
 
     def _with_import(
-        self, facts: ReplayEligibility, dead_letter: DeadLetterView, imported: ImportedDeadLetter
+        self, facts: ReplayEligibility, seq: int, dead_letter: DeadLetterView, imported: ImportedDeadLetter
     ) -> ReplayEligibility:
         """Add the facts about an imported message: its earlier replays, its expiry and its origin's settings."""
         origin = foreign_letters.origin_of(self.queues, dead_letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
         idempotent = origin is not None and bool(origin.idempotent)
+        may_run_twice = idempotent or self.selection.deliveries
         obstacle = None
-        if imported.is_incomplete:
+        if seq in self.duplicates:
+            obstacle = ExclusionReason.DUPLICATE
+        elif imported.is_incomplete:
             obstacle = ExclusionReason.ARGUMENTS_NOT_STORED
         elif origin is not None and origin.source == foreign_letters.CAPTURED and not facts.served:
             obstacle = ExclusionReason.NO_CELERY_SENDER
@@ -636,8 +631,10 @@ class PreviewBuilder:
             obstacle = ExclusionReason.TASK_EXPIRED
         elif dead_letter.category == Category.POSSIBLE_COPY and not wants_copies:
             obstacle = ExclusionReason.POSSIBLE_COPY
-        elif imported.may_be_queued and not (idempotent or self.selection.deliveries):
+        elif (imported.may_be_queued or seq in self.awaiting_redelivery) and not may_run_twice:
             obstacle = ExclusionReason.MAY_BE_QUEUED
+        elif seq in self.possible_duplicates and not may_run_twice:
+            obstacle = ExclusionReason.POSSIBLE_DUPLICATE
         return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
     def _failures_by_destination(self) -> Iterator[FailureBaseline]:

@@ -58,7 +58,7 @@ def test_fixed_bug_completes_once_each_and_the_other_bug_halts_at_the_canary(
             page = browser.get(path).text
             assert str(fixed.location) in page, path
             assert str(unfixed.location) in page, path
-        assert "/deliveries?state=dead&amp;scope=shop.charge" in browser.get("/failures?search=shop.charge").text
+        assert str(fixed.location) in browser.get("/failures?search=shop.charge").text
         assert str(fixed.location) in browser.get("/deliveries?state=dead&scope=shop.charge").text
         (delivery,) = shop.app.operations.find_by_key(task_ids[0])
         assert delivery.id in browser.get("/deliveries", params={"search": task_ids[0]}).text

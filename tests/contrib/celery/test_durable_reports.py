@@ -363,3 +363,14 @@ def test_failure_with_invalid_unicode_is_stored(site: Site) -> None:
     reports.add(replace(failure("task-2"), content_type=invalid))
     reports.add(replace(failure("task-3"), name=invalid, error=invalid, headers={"argsrepr": invalid}))
     assert site.stored_ids() == ["task-1", "task-2", "task-3"]
+
+
+@pytest.mark.usefixtures("broken_broker")
+def test_task_that_cannot_be_acknowledged_awaits_its_redelivery(site: Site) -> None:
+    site.app.init()
+    site.queue = replace(site.queue, idempotent=False)
+    reports = site.new_writer()
+    reports.add(failure("early"))
+    reports.add(replace(failure("late"), at=time.time_ns() // 1000, redelivery_us=3_600_000_000))
+    preview = site.app.plans.preview(Selection(doubts_settled=True))
+    assert (preview.selected, preview.left_out) == (1, {"may_be_queued": 1})

@@ -55,6 +55,7 @@ class BrokerDeadLetter:
         in_chord: Whether the task is a member of a Celery chord.
         started_at: When the worker received the failed run, in microseconds UTC.
         is_rerun: Whether the broker had already delivered the task's message to a worker.
+        returns_by: If the broker still has the message, the time by which it delivers it again.
     """
 
     payload: bytes = field(repr=False)
@@ -77,6 +78,7 @@ class BrokerDeadLetter:
     in_chord: bool = False
     started_at: int | None = None
     is_rerun: bool = False
+    returns_by: int | None = None
 
 
 def read(kind: str, received: ReceivedMessage, topology: Topology | None = None) -> BrokerDeadLetter:

@@ -77,6 +77,8 @@ class TaskFailureBatch:
             if not (failure.foreign_id.startswith(SILENT_PREFIX) and task.owed_since):
                 task.failed_at = max(task.failed_at, reported_time(failure.failure.at, now))
                 task.owed_since = max(task.owed_since, self._owed_since(failure))
+            run = (failure.started_at or 0, failure.returns_by or 0)  # a later run shows that the message has returned
+            task.started_at, task.returns_by = max((task.started_at, task.returns_by), run)
         foreign_tasks.save_results(tx, now, tasks.values())
         further_failures = [
             FurtherFailure(inserted.get(key) or _current_letter(tasks[key]).seq, failure.foreign_id, _describe(failure))

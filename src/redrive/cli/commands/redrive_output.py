@@ -69,8 +69,12 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "close any that remain afterwards with redrive dead discard"
     ),
     ExclusionReason.MAY_BE_QUEUED: (
-        "are Celery tasks whose last replay may still be queued, so they could run twice: "
-        "wait until Celery has drained the queue, then replay the remaining ones by ID"
+        "are Celery tasks that the broker may still deliver, so they could run twice: "
+        "wait until Celery has drained the queue and its visibility timeout has passed, then replay the rest by ID"
+    ),
+    ExclusionReason.POSSIBLE_DUPLICATE: (
+        "have the name and ID of another replayed Celery task, but a different message: "
+        "replay them by ID if they are separate work, or close them with redrive dead discard"
     ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive dead discard",

@@ -13,6 +13,7 @@ from redrive.contrib.celery.messages import decode_json, split_body, to_bytes
 from redrive.contrib.celery.reports import TaskMessage, TaskRoute
 from redrive.domain.celery_message import JSON
 from redrive.domain.message import ID_HEADER
+from redrive.domain.units import HOUR, MINUTE, SECOND
 
 _CONTAINERS: Final = frozenset({dict, list})
 _UNKNOWN: Final = "unknown"
@@ -29,6 +30,11 @@ class RecordingChannel:
         """Time after which Redis or SQS delivers an unacknowledged message again."""
         self._message_to_python = channel.message_to_python
         channel.message_to_python = self._record
+
+    @property
+    def redelivery_us(self) -> int:
+        """Time within which an unacknowledged message should run again. Workers restore Redis's only periodically."""
+        return HOUR if math.isinf(self.visibility_timeout_s) else round(self.visibility_timeout_s * SECOND) + 5 * MINUTE
 
     def _record(self, raw_message: Any) -> Any:
         message = self._message_to_python(raw_message)
@@ -64,6 +70,11 @@ class Arrival:
             return True
         sqs_message = self.delivery_info.get("sqs_message")
         return sqs_message is not None and sqs_message.get("Attributes", {}).get("ApproximateReceiveCount") != "1"
+
+    def stays_in_broker(self, *, is_rejected: bool) -> bool:
+        """Return whether the broker keeps the message although Celery now acknowledges or rejects it."""
+        is_requeued = self.channel.is_lost and self.channel.requeues_when_lost
+        return is_requeued or (is_rejected and "sqs_message" in self.delivery_info)
 
     def may_have_other_runs(self) -> bool:
         """Return whether the same message can have failed in another run, before this one or beside it."""

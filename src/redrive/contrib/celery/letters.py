@@ -76,6 +76,7 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
         in_chord=_is_chord_member(failure),
         started_at=failure.received_at,
         is_rerun=failure.is_redelivered,
+        returns_by=failure.at + failure.redelivery_us if failure.redelivery_us and failure.stays_in_broker else None,
     )
 
 

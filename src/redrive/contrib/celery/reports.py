@@ -83,6 +83,8 @@ class TaskFailure(TaskMessage):
         at: Time of the failure, in microseconds UTC.
         size: Approximate size in bytes.
         report_id: Identifies this failure, so that storing it again creates no second dead letter.
+        redelivery_us: For a task with ``acks_late``, the time that the broker takes to deliver it again.
+        stays_in_broker: Whether the broker gets no acknowledgement for such a task.
     """
 
     error: str
@@ -93,6 +95,8 @@ class TaskFailure(TaskMessage):
     at: int
     size: int
     report_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    redelivery_us: int | None = None
+    stays_in_broker: bool = False
 
 
 class TaskSuccess(NamedTuple):

@@ -21,7 +21,13 @@ from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.contrib.celery.arrivals import RecordingChannel, describe_message
 from redrive.contrib.celery.replacements import follow_replacements
 from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess
-from redrive.contrib.celery.requests import TrackedRequest, is_captured, report_abandoned_requests, watch_pool
+from redrive.contrib.celery.requests import (
+    TrackedRequest,
+    acks_on_failure,
+    is_captured,
+    report_abandoned_requests,
+    watch_pool,
+)
 from redrive.domain.message import ID_HEADER
 from redrive.worker.error_details import message_of, package_of
 
@@ -86,8 +92,9 @@ class RequestObserver:
             original, error = describe_message(self._celery_app, message), error or type(exc)
             parts = {field.name: getattr(original, field.name) for field in fields(original)}
             task, text = self._celery_app.tasks.get(original.name), _message_without_arguments(exc)
+            arrival = message.redrive_arrival
             if not is_captured(task):
-                if not message.redrive_arrival.is_replay:
+                if not arrival.is_replay:
                     return
                 parts["body"] = text = None  # the replay still needs its result
             function = None if task is None else inspect.unwrap(task.run)
@@ -100,6 +107,8 @@ class RequestObserver:
                 package="" if function is None else package_of(function),
                 at=time.time_ns() // 1000,
                 size=len(message.body or b"") + len(traceback),
+                redelivery_us=arrival.channel.redelivery_us if task is not None and task.acks_late else None,
+                stays_in_broker=task is not None and arrival.stays_in_broker(is_rejected=not acks_on_failure(task)),
             )
         except Exception:
             headers = getattr(message, "headers", {})

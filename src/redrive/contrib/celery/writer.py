@@ -43,7 +43,6 @@ _Write = Callable[[TaskResult], object]
 @dataclass(eq=False, slots=True)
 class _PendingReport:
     report: TaskReport
-    result: TaskResult | None = None
 
 
 @dataclass(slots=True)
@@ -57,6 +56,8 @@ class _ReportSink:
     retry_at: float = 0.0
     is_responsive: bool = True
     """False from a timeout until the next successful write. Reports do not wait for the sink in that time."""
+    is_reachable: bool = True
+    """Whether the latest failure was a refusal, as of an oversized report, and not a failure to connect."""
     thread: threading.Thread | None = None
 
 
@@ -91,9 +92,11 @@ class ReportWriter:
         with self._condition:
             self._buffer[pending] = None
             self._buffered_bytes += report.size
-            for sink in (self._broker, self._ledger):
-                if pending in self._buffer:
-                    self._submit(sink, pending)
+            self._submit(self._broker, pending)
+            if pending in self._buffer:
+                if isinstance(report, TaskFailure) and not (self._broker.is_responsive and self._broker.is_reachable):
+                    pending.report = replace(report, stays_in_broker=True)  # Celery's acknowledgement will fail too
+                self._submit(self._ledger, pending)
             is_full = len(self._buffer) > MAX_BUFFERED or self._buffered_bytes > MAX_BUFFERED_BYTES
             if is_full and self._remove(pending):
                 _log_lost(report, "neither the broker nor the ledger accepted it, and the buffer is full")
@@ -148,11 +151,12 @@ class ReportWriter:
 
     def _run(self, sink: _ReportSink, pid: int) -> None:
         while pending := self._next_report(sink, pid):
-            has_written = False
+            has_written = is_connected = False
             try:
                 with sink.open() as write:
+                    is_connected = True
                     while pending:
-                        if (result := self._convert(pending)) is not None:
+                        if (result := self._convert(pending.report)) is not None:
                             write(result)
                         has_written = True
                         self._record_success(sink, pending)
@@ -162,6 +166,7 @@ class ReportWriter:
                 if pending is None:
                     return
                 if not has_written:  # otherwise the connection may only have been stale
+                    sink.is_reachable = is_connected
                     self._record_failure(sink, pending, error)
 
     def _next_report(self, sink: _ReportSink, pid: int) -> _PendingReport | None:
@@ -200,17 +205,15 @@ class ReportWriter:
                 sink.refused[pending] = None
             self._condition.notify_all()
 
-    def _convert(self, pending: _PendingReport) -> TaskResult | None:
+    def _convert(self, report: TaskReport) -> TaskResult | None:
         """Return a report in the form in which it is stored, or log why it has none."""
-        if pending.result is None:
-            report = pending.report
-            if isinstance(report, TaskFailure) and not self._queue.store_error_message:
-                report = replace(report, message=None)
-            try:
-                pending.result = to_result(report, self._queue, self._tenant)
-            except Exception as error:
-                _log_lost(report, f"converting it raised {type(error).__name__}")
-        return pending.result
+        if isinstance(report, TaskFailure) and not self._queue.store_error_message:
+            report = replace(report, message=None)
+        try:
+            return to_result(report, self._queue, self._tenant)
+        except Exception as error:
+            _log_lost(report, f"converting it raised {type(error).__name__}")
+            return None
 
     @contextlib.contextmanager
     def _open_ledger(self) -> Iterator[_Write]:

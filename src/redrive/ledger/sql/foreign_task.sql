@@ -9,14 +9,14 @@ SELECT job_id FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: task_candidates (postgres)
 -- The letters with these task or job IDs, as foreign_tasks.TaskCandidate. $1 JSON array of IDs
-SELECT f.seq, f.job_id, f.task_key, f.queue, f.origin,
+SELECT f.seq, f.job_id, f.task, f.body_hash, f.task_key, f.queue, f.origin,
        (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq),
        (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = f.seq),
        (SELECT length(d.payload) FROM {schema}.delivery d WHERE d.seq = f.seq AND f.task_key IS NULL)
 FROM {schema}.foreign_letter f WHERE f.job_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
 
 -- name: task_candidates (sqlite)
-SELECT f.seq, f.job_id, f.task_key, f.queue, f.origin,
+SELECT f.seq, f.job_id, f.task, f.body_hash, f.task_key, f.queue, f.origin,
        (SELECT d.tenant FROM delivery d WHERE d.seq = f.seq),
        (SELECT d.delivery_id FROM delivery d WHERE d.seq = f.seq),
        (SELECT length(d.payload) FROM delivery d WHERE d.seq = f.seq AND f.task_key IS NULL)
@@ -67,20 +67,29 @@ SELECT seq FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND ki
 
 -- name: task_results (postgres)
 -- $1 JSON array of task keys
-SELECT task_key, failed_at, owed_since, succeeded_at FROM {schema}.foreign_task
+SELECT task_key, failed_at, owed_since, succeeded_at, started_at, returns_by FROM {schema}.foreign_task
 WHERE task_key = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
 
 -- name: task_results (sqlite)
-SELECT task_key, failed_at, owed_since, succeeded_at FROM foreign_task
+SELECT task_key, failed_at, owed_since, succeeded_at, started_at, returns_by FROM foreign_task
 WHERE task_key IN (SELECT value FROM json_each(?1))
 
 -- name: task_results_save
 -- Parameters in column order.
-INSERT INTO {schema}.foreign_task (task_key, failed_at, owed_since, succeeded_at, updated_at)
-VALUES ($1::text, $2::bigint, $3::bigint, $4::bigint, $5::bigint)
+INSERT INTO {schema}.foreign_task (task_key, failed_at, owed_since, succeeded_at, started_at, returns_by, updated_at)
+VALUES ($1::text, $2::bigint, $3::bigint, $4::bigint, $5::bigint, $6::bigint, $7::bigint)
 ON CONFLICT (task_key) DO UPDATE
 SET failed_at = excluded.failed_at, owed_since = excluded.owed_since, succeeded_at = excluded.succeeded_at,
-    updated_at = excluded.updated_at
+    started_at = excluded.started_at, returns_by = excluded.returns_by, updated_at = excluded.updated_at
+
+-- name: task_awaiting_redelivery (postgres)
+-- $1 seqs $2 now
+SELECT f.seq FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[])
+  AND (SELECT t.returns_by FROM {schema}.foreign_task t WHERE t.task_key = f.task_key) > $2::bigint
+
+-- name: task_awaiting_redelivery (sqlite)
+SELECT f.seq FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1))
+  AND (SELECT t.returns_by FROM foreign_task t WHERE t.task_key = f.task_key) > ?2
 
 -- name: task_results_oldest
 SELECT min(updated_at) FROM {schema}.foreign_task

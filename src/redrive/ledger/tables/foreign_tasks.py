@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.message import decode
-from redrive.domain.task_identity import fingerprint, task_key
+from redrive.domain.task_identity import fingerprint, similarity_key, task_key
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import SILENT_PREFIX, UNKNOWN_ORIGIN, read_payloads
 from redrive.ledger.tx import Tx, int_array
@@ -27,6 +27,8 @@ class TaskCandidate(NamedTuple):
 
     seq: int
     task_id: str
+    name: str | None
+    body_hash: str
     key: str | None
     """None in a copy, or if an earlier release stored the message."""
     queue: str
@@ -79,6 +81,8 @@ class ForeignTask:
     failed_at: int = 0
     owed_since: int = 0
     succeeded_at: int = 0
+    started_at: int = 0
+    returns_by: int = 0
     letters: list[TaskLetter] = field(default_factory=list)
 
     @property
@@ -150,18 +154,44 @@ def load_letters(tx: Tx, seqs: Collection[int]) -> list[TaskLetter]:
 
 def shared_histories(tx: Tx, seqs: Collection[int]) -> dict[int, ForeignTask]:
     """Return, by seq, the history of each delivery whose task ID also belongs to another delivery."""
-    task_ids = [task_id for (task_id,) in tx.rows(sql("task_ids"), (int_array(tx, seqs),))] if seqs else []
-    candidates, selected = find_candidates(tx, task_ids), set(seqs)
-    id_counts = Counter(candidate.task_id for candidate in candidates)
-    candidates = [candidate for candidate in candidates if id_counts[candidate.task_id] > 1]
+    candidates, selected = _sharing_task_ids(tx, seqs), set(seqs)
     keys = resolve_keys(tx, candidates, {candidate.tenant for candidate in candidates if candidate.seq in selected})
-    histories = load_histories(tx, (keys[seq] for seq in selected & keys.keys()), keys)
-    return {seq: histories[keys[seq]] for seq in selected & keys.keys()}
+    return _histories_by_seq(tx, selected, keys)
+
+
+def similar_histories(tx: Tx, seqs: Collection[int]) -> dict[int, ForeignTask]:
+    """Return histories like :func:`shared_histories`, but of the deliveries that are only probably one task."""
+    keys = {
+        row.seq: similarity_key(row.queue, row.tenant, row.name, row.task_id, row.body_hash)
+        for row in _sharing_task_ids(tx, seqs)
+    }
+    return _histories_by_seq(tx, set(seqs), keys)
+
+
+def _sharing_task_ids(tx: Tx, seqs: Collection[int]) -> list[TaskCandidate]:
+    task_ids = [task_id for (task_id,) in tx.rows(sql("task_ids"), (int_array(tx, seqs),))] if seqs else []
+    candidates = find_candidates(tx, task_ids)
+    id_counts = Counter(candidate.task_id for candidate in candidates)
+    return [candidate for candidate in candidates if id_counts[candidate.task_id] > 1]
+
+
+def _histories_by_seq(tx: Tx, seqs: set[int], keys: dict[int, str]) -> dict[int, ForeignTask]:
+    histories = load_histories(tx, (keys[seq] for seq in seqs & keys.keys()), keys)
+    return {seq: histories[keys[seq]] for seq in seqs & keys.keys()}
+
+
+def awaiting_redelivery(tx: Tx, now: int, seqs: Collection[int]) -> set[int]:
+    """Return those of the deliveries whose task's latest failure left its message in the broker."""
+    rows = tx.rows(sql("task_awaiting_redelivery"), (int_array(tx, seqs), now)) if seqs else []
+    return {seq for (seq,) in rows}
 
 
 def save_results(tx: Tx, now: int, histories: Iterable[ForeignTask]) -> None:
     """Store the tasks' latest results. The caller must have locked their queues since it loaded them."""
-    if rows := [(task.key, task.failed_at, task.owed_since, task.succeeded_at, now) for task in histories]:
+    if rows := [
+        (task.key, task.failed_at, task.owed_since, task.succeeded_at, task.started_at, task.returns_by, now)
+        for task in histories
+    ]:
         tx.many(sql("task_results_save"), rows)
 
 
