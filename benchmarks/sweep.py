@@ -4,7 +4,7 @@
 
 The loop is one statement a batch: a keyset cursor, the legal holds, 5,000 rows, and no record of anything. Ours keeps
 its receipts. Exit status 1: less than 0.8 of the loop's rate, or it slows down as dead rows gather. With
-``--archive`` ours also keeps a copy of every row, and must reach 0.4 of the loop's rate.
+``--archive`` ours also keeps a copy of every row, and must reach 0.5 of the loop's rate.
 
     .venv/bin/python benchmarks/sweep.py --partitions 1000000 [--limit 480] [--divide] [--work]
 
@@ -32,7 +32,7 @@ from postgres_server import benchmark_server
 from redrive import Redrive
 
 BAR = 0.8
-ARCHIVE_BAR = 0.4
+ARCHIVE_BAR = 0.5
 FLAT = 1.3
 """Most that the last third of the batches may take for each row, compared with the first."""
 GROWS = 1.1

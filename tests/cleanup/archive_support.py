@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import secrets
 import threading
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 
+import psycopg
 import sqlalchemy as sa
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
@@ -38,13 +42,33 @@ def run_sweep(app: Redrive, policy: str = "notes") -> str:
 def end_undo_period(swept: Swept) -> None:
     """Make every archive and outbox entry due."""
     swept.do(
-        "UPDATE redrive_archive SET expires_at = 1, due_at = 1 WHERE due_at IS NOT NULL",
+        "UPDATE redrive_archive SET expires_at = 1, erase_at = 1 WHERE erase_at IS NOT NULL",
         "UPDATE redrive_outbox SET due_at = 1",
     )
 
 
 def upkeep(app: Redrive) -> None:
     app.cleanup_policies.upkeep(threading.Event())
+
+
+@contextmanager
+def role_url(swept: Swept, *privileges: str) -> Iterator[str]:
+    """Yield the URL of a new PostgreSQL role, which can use redrive's schema."""
+    role = f"role_{secrets.token_hex(4)}"
+    grants = (f"GRANT {privilege} TO {role}" for privilege in ("USAGE ON SCHEMA redrive_cleanup", *privileges))
+    swept.do(f"CREATE ROLE {role} LOGIN", *grants)
+    try:
+        yield swept.url.replace("postgres@", f"{role}@")
+    finally:
+        swept.do(f"DROP OWNED BY {role}", f"DROP ROLE {role}")
+
+
+def tables_showing(url: str, text: str) -> list[str]:
+    """Return redrive's PostgreSQL tables and views in which a role can find a text."""
+    with psycopg.connect(url) as db:
+        tables = db.execute("SELECT table_name FROM information_schema.tables WHERE table_schema = 'redrive_cleanup'")
+        query = "SELECT 1 FROM redrive_cleanup.{} AS t WHERE strpos(CAST(t AS text), %s) > 0"
+        return [table for (table,) in tables if db.execute(query.format(table), [text]).rowcount]
 
 
 def contents(swept: Swept) -> dict[str, Counter[str]]:

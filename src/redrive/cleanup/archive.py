@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import itertools
 import secrets
 from collections.abc import Sequence
 from dataclasses import asdict, replace
-from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
@@ -15,9 +15,22 @@ from sqlalchemy.dialects.postgresql import array
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup import outbox
-from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, use_exact_text
-from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.columns import TEXT
+from redrive.cleanup.archive_format import Layout, RecordKey, live_columns, lossless_text, use_exact_text
+from redrive.cleanup.archive_originals import changeable_tables, revert_changes
+from redrive.cleanup.archive_store import (
+    StoredBatch,
+    StoredPart,
+    delete_rows,
+    new_part_id,
+    paginate_rows,
+    read_entries,
+    read_rows,
+    write_query,
+    write_rows,
+)
+from redrive.cleanup.archive_tables import ARCHIVE
+from redrive.cleanup.archive_values import Row
+from redrive.cleanup.columns import TEXT, evaluate_on_row, quote_table
 from redrive.cleanup.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.policy import AfterDelete
 from redrive.cleanup.references import SchemaCatalog
@@ -27,26 +40,33 @@ from redrive.cleanup.tables import own_time
 from redrive.errors import ConfigError
 
 
+class _CopyPlan(NamedTuple):
+    """The facts about a schema that all batches of a policy share."""
+
+    jobs: list[AfterDelete]
+    changeable_tables: dict[str, Sequence[str]]
+    inherited_tables: set[str]
+
+
 class Archiver:
     """Runs one batch's DELETE statements and keeps a copy of their rows.
 
-    The copies are stored in the order of deletion, so restoring them in reverse satisfies the foreign keys.
+    The copies are stored in the order of deletion, so restoring them in reverse satisfies the foreign keys. Without
+    ``archive``, they are deleted again once the jobs have been written.
     """
 
     def __init__(self, db: Connection, rows: Rows, sweep: str, tenant: str) -> None:
         """Prepare to copy the rows that one batch deletes. ``rows`` provides the cleanup policy's SQL and schema."""
         self._db, self._rows, self._graph, self._policy = db, rows, rows.graph, rows.policy
         self._origin = {"policy": rows.policy.name, "sweep": sweep, "tenant": tenant}
-        self._id = secrets.token_hex(16)
+        self.id = secrets.token_hex(16)
+        self._originals_id = f"{self.id}/originals"
         self._positions = itertools.count()
         """Numbers the stored groups of rows in order of deletion."""
-        self._job_rows: dict[Node, Part] = {}
-        """Deleted rows for the ``after_delete`` jobs, by table node. Used only if the policy has no archive."""
         self._is_archiving = rows.policy.archive_us is not None
-        # rows.built is a cache that batches share, so the jobs are not checked against the schema each time.
-        if (AfterDelete,) not in rows.built:
-            rows.built[(AfterDelete,)] = resolve_jobs(SchemaCatalog(db), rows.graph)
-        self._jobs: list[AfterDelete] = rows.built[(AfterDelete,)]
+        if (_CopyPlan,) not in rows.built:
+            rows.built[(_CopyPlan,)] = _plan_copies(db, rows.graph)
+        self._plan: _CopyPlan = rows.built[(_CopyPlan,)]
         use_exact_text(db)
 
     def copies(self, node: Node) -> bool:
@@ -54,47 +74,73 @@ class Archiver:
 
         If so, they must be deleted through :meth:`delete`.
         """
-        return self._is_archiving or any(job.table == node.table for job in self._jobs)
+        return self._is_archiving or any(job.table == node.table for job in self._plan.jobs)
 
     def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
         """Run one table's DELETE and copy its rows. Return the key of the swept row that each of them belongs to."""
         table, condition = deletion.table, deletion.whereclause
+        if self._plan.changeable_tables and node is [*self._graph.deletion_order, self._graph.root][0]:
+            self._copy_originals(parameters)
         if self._is_archiving:
             self._copy_resets(node, table, condition, parameters)
-        job_columns = [name for job in self._jobs if job.table == node.table for name in job.columns]
+        job_columns = [name for job in self._plan.jobs if job.table == node.table for name in job.columns]
         names = None if self._is_archiving else [*(() if node.path else self._graph.key), *job_columns]
         layout, values = self._layout_and_values(node, table, names)
-        deletion = sa.delete(table).where(condition)
-        if not self._graph.is_postgres:
+        self._refuse_inherited_rows(node.table, table, condition, parameters)
+        part, deletion = self._new_part(layout), sa.delete(table).where(condition)
+        if self._graph.is_postgres:
+            records = write_query(self._db, self.id, part, deletion.returning(array(values).label("cells")), parameters)
+        else:
             # RETURNING would omit the rows that a cascade within the table reaches first.
-            copied_rows = self._db.execute(sa.select(*values).select_from(table).where(condition), parameters).all()
+            query = sa.select(*values).select_from(table)
+            records = self._copy(self.id, part, query.where(condition), parameters)
             self._db.execute(deletion, parameters)
-            copied_rows = self._without_survivors(layout, table, condition, values, parameters, copied_rows)
-        elif self._is_archiving:
-            return self._store_from_cte(
-                deletion.returning(array(values).label("cells")).cte("gone"), layout, parameters
-            )
-        else:
-            copied_rows = self._db.execute(deletion.returning(*values), parameters).all()
-        part = Part(0, layout, list(copied_rows))
-        if self._is_archiving:
-            self._store_rows(layout, part.rows)
-        else:
-            self._job_rows[node] = part  # replaces the rows of an attempt that was rolled back to its savepoint
-        return list(map(row_key, part.records))
+            if self._drop_survivors(part, query.where(condition if node.path else self._rows.matches_keys), parameters):
+                records = [entry.key for entry in read_entries(self._db, part).values()]
+        return list(map(row_key, records))
 
     def finish(self, records: int) -> None:
         """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
         if not records:
             return
         if self._policy.archive_us is None:
-            for job in self._jobs:
-                outbox.add(self._db, self._origin, job, self._job_rows.values())
+            copies = StoredBatch(self._db, self.id)
+            for job in self._plan.jobs:
+                outbox.add(self._db, self._origin, job, copies.chunks())
+            copies.discard()
             return
+        if keys := self._plan.changeable_tables:
+            originals = StoredBatch(self._db, self._originals_id)
+            revert_changes(self._db, self._graph, keys, StoredBatch(self._db, self.id), originals)
+            originals.discard()
         expires_at = own_time(self._db) + self._policy.archive_us
-        jobs = [asdict(job) for job in self._jobs] or None
-        batch = {"id": self._id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
+        jobs = [asdict(job) for job in self._plan.jobs] or None
+        batch = {"id": self.id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
+
+    def _copy_originals(self, parameters: dict[str, Any]) -> None:
+        """Make a temporary copy of the batch's rows, before the first statement fires triggers that may change them."""
+        root = sa.delete(self._rows.conditions.table).where(self._rows.matches_keys)
+        nodes, deletions = [*self._graph.deletion_order, self._graph.root], [*self._rows.child_deletions, root]
+        for node, deletion in zip(nodes, deletions, strict=True):
+            if node.table in self._plan.changeable_tables:
+                layout, values = self._layout_and_values(node, deletion.table, None)
+                query = sa.select(*values).select_from(deletion.table).where(deletion.whereclause)
+                # A row key keeps searches from taking these copies for deleted rows.
+                layout = replace(layout, row_key=list(self._plan.changeable_tables[node.table]))
+                self._copy(self._originals_id, self._new_part(layout), query, parameters)
+
+    def _refuse_inherited_rows(self, name: str, table: Any, condition: Any, parameters: dict[str, Any]) -> None:
+        """Raise :class:`ConfigError` if a row is in an inheriting table, whose own columns the copy would lack."""
+        if name not in self._plan.inherited_tables:
+            return
+        is_inherited = sa.column("tableoid") != sa.func.to_regclass(quote_table(name))
+        if self._db.scalar(sa.select(1).select_from(table).where(condition, is_inherited).limit(1), parameters):
+            raise ConfigError(
+                f"rows of a table that inherits from {name} cannot be archived exactly",
+                param="archive",
+                hint="sweep the inheriting table first with a policy of its own, or remove archive",
+            )
 
     def _copy_resets(self, node: Node, table: Any, condition: Any, parameters: dict[str, Any]) -> None:
         """Copy the references that ON DELETE SET NULL and SET DEFAULT are about to reset."""
@@ -110,10 +156,10 @@ class Archiver:
             row_key = self._row_key(link)
             layout, values = self._layout_and_values(referrer, referrer_table, [*row_key, *link.columns])
             refers_to_deleted = self._rows.conditions.descends_from(referrer, referrer_table, self._rows.matches_keys)
-            copied_rows = self._db.execute(
-                sa.select(*values).select_from(referrer_table).where(refers_to_deleted), parameters
-            ).all()
-            self._store_rows(replace(layout, row_key=row_key), list(copied_rows))
+            is_reset = sa.and_(refers_to_deleted, evaluate_on_row(link.where, referrer_table))
+            self._refuse_inherited_rows(link.table, referrer_table, is_reset, parameters)
+            query = sa.select(*values).select_from(referrer_table).where(is_reset)
+            self._copy(self.id, self._new_part(replace(layout, row_key=row_key)), query, parameters)
 
     def _row_key(self, link: TableLink) -> list[str]:
         """Return the cached columns that uniquely identify a row of the link's referring table."""
@@ -151,50 +197,45 @@ class Archiver:
             values = [sa.cast(value, TEXT).collate("C") for value in values]
         return layout, values
 
-    def _without_survivors(
-        self,
-        layout: Layout,
-        table: Any,
-        condition: Any,
-        values: list[Any],
-        parameters: dict[str, Any],
-        copied_rows: Any,
-    ) -> Any:
-        """Return ``copied_rows`` without those that still exist because a SQLite trigger ran RAISE(IGNORE).
+    def _drop_survivors(self, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]) -> bool:
+        """Drop the copies of rows that ``query`` still finds because a SQLite trigger ran RAISE(IGNORE), if any.
 
-        Rows of the swept table are matched by key. Rows of a child table (with a ``layout.link``) are matched in full.
+        Rows of the swept table are matched by key, since the trigger may have changed them. Others are matched in full.
         """
-        # The trigger may also have changed a row, for example to soft-delete it, so compare keys where they are known.
-        key_positions = range(len(values)) if layout.link else layout.record
-        survivors_query = (
-            sa.select(*values).select_from(table).where(condition if layout.link else self._rows.matches_keys)
-        )
-        identify = itemgetter(*key_positions)
-        survivors = set(map(identify, self._db.execute(survivors_query, parameters)))
-        return [row for row in copied_rows if identify(row) not in survivors]
 
-    def _next_part(self, layout: Layout) -> dict[str, Any]:
-        """Return the identifying columns of this batch's next archive part, which stores one statement's rows."""
-        return {"archive": self._id, "position": next(self._positions), "layout": layout.dumps()}
+        def identify(row: Row) -> bytes:
+            values = list(row) if part.layout.link else [row[position] for position in part.layout.record]
+            return hashlib.sha256(repr(values).encode()).digest()
 
-    def _store_rows(self, layout: Layout, rows: list[Row]) -> None:
-        if rows:
-            self._db.execute(sa.insert(ARCHIVE_PART), {**self._next_part(layout), "data": dump_rows(rows)})
+        with lossless_text(self._db):
+            survivors = set(map(identify, self._db.execute(query, parameters)))
+        for page in paginate_rows(read_entries(self._db, part)) if survivors else ():
+            rows = read_rows(self._db, part, page)
+            delete_rows(self._db, part, [number for number, row in rows.items() if identify(row) in survivors])
+        return bool(survivors)
 
-    def _store_from_cte(self, deleted_rows: sa.CTE, layout: Layout, parameters: dict[str, Any]) -> list[Key]:
-        """Archive the rows of a PostgreSQL DELETE without sending them to the worker.
+    def _new_part(self, layout: Layout) -> StoredPart:
+        return StoredPart(id=new_part_id(), position=next(self._positions), layout=layout)
 
-        The CTE's ``cells`` column holds each deleted row as an array. Returns the key of the swept row that each row
-        belongs to, which is at the array positions in ``layout.record``.
-        """
-        part = self._next_part(layout)
-        data = sa.select(*map(sa.literal, part.values()), sa.cast(sa.func.json_agg(deleted_rows.c.cells), TEXT))
-        insert_cte = (
-            sa.insert(ARCHIVE_PART).from_select([*part, "data"], data.having(sa.func.count() > 0)).cte("stored")
-        )
-        columns = sa.select(*(sa.func.json_agg(deleted_rows.c.cells[position + 1]) for position in layout.record))
-        keys = [column or () for column in self._db.execute(columns.add_cte(insert_cte), parameters).one()]
-        return list(zip(*keys, strict=True) if keys[1:] else keys[0])
+    def _copy(
+        self, archive: str, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]
+    ) -> list[RecordKey]:
+        """Store the rows of a query as a part, and return the record of each."""
+        if self._graph.is_postgres:
+            cells = query.with_only_columns(array(list(query.selected_columns)).label("cells"))
+            return write_query(self._db, archive, part, cells, parameters)
+        with lossless_text(self._db), self._db.execute(query, parameters) as rows:
+            return write_rows(self._db, archive, part, rows)
+
+
+def _plan_copies(db: Connection, graph: Graph) -> _CopyPlan:
+    catalog = SchemaCatalog(db)
+    jobs = resolve_jobs(catalog, graph)
+    if graph.policy.archive_us is None:
+        return _CopyPlan(jobs, {}, set())
+    tables = {*(node.table for node in graph.deletion_order), *(link.table for link in graph.nullified)}
+    inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
+    return _CopyPlan(jobs, changeable_tables(catalog, graph), inherited_tables)
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:

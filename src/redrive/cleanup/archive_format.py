@@ -1,32 +1,28 @@
-"""The stored form of archived rows, and their conversion back to SQL values.
-
-A part is a JSON array of rows, each an array of values. PostgreSQL values are in their text form, which every type can
-read back exactly. SQLite values keep their storage class: blobs and floats, which JSON cannot carry, are tagged.
-"""
+"""Archived rows in memory, and their conversion back to SQL values."""
 
 from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import Any, Final, NamedTuple, Self
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.cleanup.archive_values import Row, decode_text, dump_rows, export_value
 from redrive.cleanup.columns import quote_table, split_name
 from redrive.cleanup.tables import compose, dialect_of, statement
 
-Row = Sequence[Any]
 RecordKey = tuple[Any, ...]
 """The key of a row of the swept table, which identifies its record within one archived batch."""
 ROW_NUMBER: Final = "redrive_row"
 """The column of :meth:`Part.as_query` that contains each row's index."""
-_INTEGER_TYPES: Final = ("smallint", "integer", "bigint")
+FORMAT_MARKER: Final = "upgrade redrive to read this archive"
+"""A field of each stored layout. 0.6.0 fails on it, instead of treating the part as empty."""
 
 
 class LiveColumn(NamedTuple):
@@ -60,17 +56,17 @@ class Layout:
 
     def dumps(self) -> str:
         """Return the stored form."""
-        return json.dumps(asdict(self))
+        return json.dumps({**asdict(self), FORMAT_MARKER: True})
 
     @classmethod
     def loads(cls, text: str) -> Self:
         """Parse the stored form."""
-        return cls(**json.loads(text))
+        return cls(**{name: value for name, value in json.loads(text).items() if name != FORMAT_MARKER})
 
     def document(self, row: Row) -> dict[str, Any]:
         """Return a row as a JSON object, for exports and job payloads."""
         return {
-            name: _json_value(value, column_type)
+            name: export_value(value, column_type)
             for name, column_type, value in zip(self.columns, self.types, row, strict=False)
         }
 
@@ -82,6 +78,8 @@ class Part:
     position: int
     layout: Layout
     rows: list[Row]
+    source: int | None = None
+    """The table's OID on PostgreSQL."""
 
     @cached_property
     def records(self) -> list[RecordKey]:
@@ -115,8 +113,8 @@ class Part:
             source = "jsonb_array_elements(CAST(:rows AS jsonb)) WITH ORDINALITY AS archived (value, number)"
             select_items, template = [f"number - 1 AS {ROW_NUMBER}"], "value ->> {}"
         else:
-            _register_sqlite_function(db)
-            source, select_items, template = "json_each(:rows)", [f"key AS {ROW_NUMBER}"], "redrive_archived(value, {})"
+            source, select_items = "json_each(:rows)", [f"key AS {ROW_NUMBER}"]
+            template = compose("cell_value", "sqlite", row="value", position="{0}")
         for name in dict.fromkeys(columns):
             value = template.format(positions[name]) if name in positions else "NULL"
             column_type = live[name].type if name in live else None
@@ -159,67 +157,20 @@ def escape_colons(sql: str) -> str:
     return sql.replace(":", "\\:")
 
 
-def dump_rows(rows: Iterable[Row]) -> str:
-    """Encode rows for storage."""
-    return json.dumps([[_encode_value(value) for value in row] for row in rows], separators=(",", ":"))
-
-
-def load_parts(db: Connection, archive: str) -> list[Part]:
-    """Read the parts of an archived batch, in the order of deletion."""
-    query = sa.select(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == archive).order_by(ARCHIVE_PART.c.position)
-    return [Part(part.position, Layout.loads(part.layout), _loads(part.data)) for part in db.execute(query)]
-
-
 def records_in(parts: Iterable[Part]) -> list[RecordKey]:
     """Return the distinct keys of the swept table's rows (records) that these groups of archived rows belong to."""
     return list(dict.fromkeys(key for part in parts for key in part.records))
 
 
-def keep_only(
-    db: Connection, archive: str, parts: Iterable[Part], records: Collection[RecordKey], **changes: Any
-) -> None:
-    """Reduce an archived batch to ``records``, and apply ``changes`` to the batch's own row.
-
-    A record is a deleted row of the swept table with its dependent rows. ``parts`` store these rows, grouped by table.
-    """
-    for part in parts:
-        is_this_part = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.position == part.position
-        remaining_rows = part.of(records).rows
-        if not remaining_rows:
-            db.execute(sa.delete(ARCHIVE_PART).where(*is_this_part))
-        elif len(remaining_rows) < len(part.rows):
-            db.execute(sa.update(ARCHIVE_PART).where(*is_this_part).values(data=dump_rows(remaining_rows)))
-    changes |= {"records": len(records)} | ({} if records else {"held": 0, "due_at": None})
-    db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == archive).values(**changes))
-
-
-def _encode_value(value: Any) -> Any:
-    if isinstance(value, bytes):
-        return {"blob": value.hex()}
-    return {"real": value.hex()} if isinstance(value, float) else value
-
-
-def _decode_value(value: dict[str, str]) -> bytes | float:
-    return bytes.fromhex(value["blob"]) if "blob" in value else float.fromhex(value["real"])
-
-
-def _loads(text: str) -> Any:
-    return json.loads(text, object_hook=_decode_value)
-
-
-def _json_value(value: Any, column_type: str) -> Any:
-    if isinstance(value, bytes):
-        return f"\\x{value.hex()}"  # as PostgreSQL writes it
-    if isinstance(value, float) and abs(value) == float("inf"):
-        return "Infinity" if value > 0 else "-Infinity"
-    if value is not None and column_type in _INTEGER_TYPES:
-        return int(value)
-    return value == "true" if value is not None and column_type == "boolean" else value
-
-
-def _register_sqlite_function(db: Connection) -> None:
-    """Define the SQLite function that reads one value of an archived row."""
-    connection, parse = db.connection.driver_connection, lru_cache(maxsize=1)(_loads)
-    assert connection is not None
-    with suppress(sqlite3.OperationalError):  # already defined, and a statement is running
-        connection.create_function("redrive_archived", 2, lambda row, position: parse(row)[position])
+@contextmanager
+def lossless_text(db: Connection) -> Iterator[None]:
+    """Let SQLite return invalid UTF-8 within a block, as strings with surrogate escapes."""
+    connection = db.connection.driver_connection
+    if not isinstance(connection, sqlite3.Connection):
+        yield
+        return
+    previous, connection.text_factory = connection.text_factory, decode_text
+    try:
+        yield
+    finally:
+        connection.text_factory = previous

@@ -5,17 +5,28 @@ Related rows can be in different archives, because each table may have its own p
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive_format import Part, dump_rows, load_parts
-from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.cleanup.archive_format import Part
+from redrive.cleanup.archive_keys import ANY_KEY, cell_position, search_key
+from redrive.cleanup.archive_relation import ArchivedTable
+from redrive.cleanup.archive_store import (
+    StoredPart,
+    cells_as_json,
+    paginate_rows,
+    read_entries,
+    read_parts,
+    read_rows,
+    unreadable_error,
+    update_rows,
+)
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
+from redrive.cleanup.archive_values import Row, dump_rows, load_row
 
 _Key = tuple[str, ...]
 
@@ -30,50 +41,52 @@ class ArchivedBatch(NamedTuple):
     tenant: str
 
 
-@dataclass
-class _TableKeys:
-    """The archived keys of one table."""
+class RowLocation(NamedTuple):
+    """The place of an archived row."""
 
-    batch_by_key: dict[_Key, ArchivedBatch] = field(default_factory=dict)
-    indexed_batches: set[str] = field(default_factory=set)
-    batch_count: int = 0
-    """The number of archived batches of all tables when the keys were last read."""
+    key: _Key
+    batch: ArchivedBatch
+    part: StoredPart
+    number: int
 
 
 class ArchiveIndex:
-    """The keys of archived rows in one database. Each batch is indexed once, when its table is first searched."""
+    """Searches the archived rows of one database by key. It caches the description of each table."""
 
     def __init__(self) -> None:
-        self._tables = defaultdict[tuple[str, _Key], _TableKeys](_TableKeys)
-        """For each table and key columns, which archived batch contains each key."""
+        self._tables: dict[str, ArchivedTable | None] = {}
 
     def find(
-        self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Iterable[Any]]
+        self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Row]
     ) -> list[ArchivedBatch | None]:
-        """Return for each reference the batch that still has a deleted row with those values, or None."""
-        if not references:
-            return []
-        keys = list(map(text_key, references))
-        candidates = list(map(self._refresh(db, table, columns).get, keys))
-        remaining = {batch: _keys_in(db, batch.id, table, columns) for batch in set(candidates) if batch}
-        return [
-            batch if batch and key in remaining[batch] else None for key, batch in zip(keys, candidates, strict=True)
-        ]
+        """Return for each reference the latest batch that has a deleted row with those values, or None."""
+        batches = {location.key: location.batch for location in self.locate(db, table, columns, references)}
+        return [batches.get(text_key(reference)) for reference in references]
 
-    def _refresh(self, db: Connection, table: str, columns: Sequence[str]) -> dict[_Key, ArchivedBatch]:
-        """Index the batches that were archived since the last search. Rows of ``ARCHIVE`` are only ever added."""
-        keys = self._tables[table, tuple(columns)]
-        batch_count = db.execute(sa.select(sa.func.count()).select_from(ARCHIVE)).scalar_one()
-        if batch_count != keys.batch_count:
-            layout_names_table = ARCHIVE_PART.c.layout.contains(json.dumps({"table": table})[1:-1], autoescape=True)
-            contains_table = ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(layout_names_table))
-            batches = sa.select(*ARCHIVE.c[ArchivedBatch._fields]).where(contains_table).order_by(ARCHIVE.c.number)
-            for batch in map(ArchivedBatch._make, db.execute(batches).all()):
-                if batch.id not in keys.indexed_batches:
-                    keys.batch_by_key.update(dict.fromkeys(_keys_in(db, batch.id, table, columns), batch))
-                    keys.indexed_batches.add(batch.id)
-            keys.batch_count = batch_count
-        return keys.batch_by_key
+    def locate(self, db: Connection, table: str, columns: Sequence[str], keys: Sequence[Row]) -> list[RowLocation]:
+        """Return every deleted row of a table that has one of ``keys`` in ``columns``, in the order of deletion.
+
+        Raises :class:`ConfigError` if some of the table's archived rows are hidden from the role.
+        """
+        if keys and table not in self._tables:
+            self._tables[table] = ArchivedTable.read(db, table)
+        if not keys or (archived := self._tables[table]) is None:
+            return []
+        if not archived.is_readable and db.scalar(sa.select(archived.has_hidden_rows())):
+            raise unreadable_error(table)
+        texts, candidates = set(map(text_key, keys)), db.execute(_select_candidates(db, archived, columns, keys))
+        rows = [(key, row) for row in candidates if (key := text_key(load_row(row.key))) in texts]
+        if not rows:
+            return []
+        has_match = ARCHIVE_PART.c.id.in_(sa.bindparam("ids", [*{row.part for _, row in rows}], literal_execute=True))
+        headers = sa.select(ARCHIVE_PART.c.id, *ARCHIVE.c[ArchivedBatch._fields])
+        headers = headers.where(has_match, ARCHIVE.c.id == ARCHIVE_PART.c.archive)
+        batches = {part_id: ArchivedBatch(*header) for part_id, *header in db.execute(headers)}
+        parts = {part.id: part for part in read_parts(db, has_match) if part.id in batches}
+        locations = (
+            RowLocation(key, batches[row.part], parts[row.part], row.number) for key, row in rows if row.part in parts
+        )
+        return sorted(locations, key=lambda location: location.batch.number)
 
     def relink(self, db: Connection, resets: Part, accepts: Callable[[ArchivedBatch], bool]) -> int:
         """Restore foreign keys that a deletion reset, in rows archived since. Return the number of rows changed.
@@ -83,26 +96,52 @@ class ArchiveIndex:
         back.
         """
         table, row_key, link = resets.layout.table, resets.layout.row_key or (), resets.layout.link
-        by_batch = defaultdict[str, dict[_Key, tuple[Any, ...]]](dict)
         keys = resets.values(row_key)
-        for key, reference, batch in zip(keys, resets.values(link), self.find(db, table, row_key, keys), strict=True):
-            if batch is not None and accepts(batch):
-                by_batch[batch.id][text_key(key)] = reference
+        references = dict(zip(map(text_key, keys), resets.values(link), strict=True))
+        by_part = defaultdict[tuple[str, StoredPart], dict[int, Row]](dict)
+        for key, location in {location.key: location for location in self.locate(db, table, row_key, keys)}.items():
+            if accepts(location.batch) and set(link) <= set(location.part.layout.columns):
+                by_part[location.batch.id, location.part][location.number] = references[key]
         changed_count = 0
-        for batch_id, references in sorted(by_batch.items()):
+        for batch_id, part in sorted(by_part, key=lambda place: place[0]):
             db.execute(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.id == batch_id).with_for_update())
-            for part in deleted_parts(load_parts(db, batch_id), table, (*row_key, *link)):
-                replacements = {
-                    index: references[text_key(key)]
-                    for index, (key, current) in enumerate(zip(part.values(row_key), part.values(link), strict=True))
-                    if text_key(key) in references and None in current
-                }
-                if replacements:
-                    is_this_part = ARCHIVE_PART.c.archive == batch_id, ARCHIVE_PART.c.position == part.position
-                    data = dump_rows(part.with_values(link, replacements).rows)
-                    db.execute(sa.update(ARCHIVE_PART).where(*is_this_part).values(data=data))
-                    changed_count += len(replacements)
+            changed_count += _relink_part(db, part, link, by_part[batch_id, part])
         return changed_count
+
+
+def _select_candidates(
+    db: Connection, archived: ArchivedTable, columns: Sequence[str], keys: Sequence[Row]
+) -> sa.Select[Any]:
+    """Select the rows that have the same search key as one of ``keys``."""
+    dialect, document = archived.dialect, sa.literal(dump_rows(keys))
+    elements = (
+        sa.func.json_each(document) if dialect == "sqlite" else sa.func.json_array_elements(document.cast(sa.JSON))
+    )
+    element = elements.table_valued("value").c.value
+    search_keys = sa.select(search_key(dialect, {name: element.op("->>")(n) for n, name in enumerate(columns)}))
+    if dialect == "postgres":
+        is_candidate = archived.key(columns) == sa.any_(sa.func.array(search_keys.scalar_subquery()))
+    else:
+        is_candidate = archived.key(columns).in_(search_keys.union_all(sa.select(sa.literal_column(ANY_KEY))))
+    values = cells_as_json(db, [cell_position(dialect, name) for name in columns])
+    query = sa.select(ARCHIVE_ROW.c.part, ARCHIVE_ROW.c.number, values.label("key"))
+    return query.where(is_candidate, ARCHIVE_ROW.c.deleted_from.in_(archived.names))
+
+
+def _relink_part(db: Connection, part: StoredPart, link: Sequence[str], references: dict[int, Row]) -> int:
+    """Set ``link`` to the ``references``, by row number, in the rows where it differs from them only by NULLs."""
+    entries = {
+        number: entry
+        for number, entry in read_entries(db, part, link).items()
+        if number in references
+        and None in entry.key
+        and all(value in (None, original) for value, original in zip(entry.key, references[number], strict=True))
+    }
+    for page in paginate_rows(entries):
+        rows = Part(part.position, part.layout, list(read_rows(db, part, page).values()))
+        relinked = rows.with_values(link, {index: references[number] for index, number in enumerate(page)})
+        update_rows(db, part, dict(zip(page, relinked.rows, strict=True)))
+    return len(entries)
 
 
 def deleted_parts(parts: Iterable[Part], table: str, columns: Sequence[str]) -> list[Part]:
@@ -112,11 +151,6 @@ def deleted_parts(parts: Iterable[Part], table: str, columns: Sequence[str]) -> 
         for part in parts
         if part.layout.deleted and part.layout.table == table and set(columns) <= set(part.layout.columns)
     ]
-
-
-def _keys_in(db: Connection, batch: str, table: str, columns: Sequence[str]) -> set[_Key]:
-    parts = deleted_parts(load_parts(db, batch), table, columns)
-    return {text_key(values) for part in parts for values in part.values(columns)}
 
 
 def text_key(values: Iterable[Any]) -> _Key:

@@ -9,7 +9,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 
-from redrive.cleanup.archive_format import Layout, RecordKey, load_parts
+from redrive.cleanup.archive_format import Layout, RecordKey
+from redrive.cleanup.archive_store import StoredBatch, check_migrated, paginate_rows, read_entries, read_rows
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX, are_installed
 from redrive.cleanup.rows import key_text, row_key
 from redrive.cleanup.target import SweptDatabase, translate_errors
@@ -81,16 +82,18 @@ def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) 
 
 def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:
     """Raise an error if a sweep never archived any rows of the tenants, or if they have all been erased."""
+    has_records = sa.exists().where(*batch_conditions(sweep, tenants), ARCHIVE.c.records + ARCHIVE.c.restored > 0)
+    if check_migrated(db) and db.scalar(sa.select(has_records)):
+        return
     sweep_totals = summary(db, sweep)
     if sweep_totals is None or not sweep_totals.records + sweep_totals.restored + sweep_totals.erased:
         hint = 'only rows that were deleted while the policy had an option such as archive = "30d" can be restored'
         raise Conflict(f"{sweep} has archived no rows", param="sweep", hint=hint)
     tenant_totals = summary(db, sweep, tenants) or ArchiveView()
-    if tenant_totals.erased_at is not None and not tenant_totals.records + tenant_totals.restored:
+    if tenant_totals.erased_at is not None:
         raise Conflict(f"the archive of {sweep} was erased at {format_iso(tenant_totals.erased_at)}", param="sweep")
-    if not tenant_totals.records + tenant_totals.restored:
-        message = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
-        raise NotFound(message, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
+    message = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
+    raise NotFound(message, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
 
 
 def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list[Layout]:
@@ -115,16 +118,21 @@ def batches(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) 
 
 
 def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[dict[str, Any]]:
-    """Yield one JSON object for each archived row, holding one batch in memory at a time."""
+    """Yield one JSON object for each archived row, holding one page of rows in memory at a time."""
     for archive in batches(target, sweep, tenants):
         with translate_errors(), target.read_transaction() as db:
             header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive)).one()
-            parts = load_parts(db, archive)
+            parts = {part: read_entries(db, part) for part in reversed(StoredBatch(db, archive).parts)}
         common = {"sweep": sweep, "tenant": header.tenant, "expires_at": format_iso(header.expires_at)}
-        for part in reversed(parts):
+        for part, entries in parts.items():
             source = {"table": part.layout.table, "change": "deleted" if part.layout.deleted else "reset"}
-            for row, record in zip(part.rows, part.records, strict=True):
-                yield {**common, "record": record_text(record), **source, "row": part.layout.document(row)}
+            for page in paginate_rows(entries):
+                # No transaction stays open while the caller consumes the rows.
+                with translate_errors(), target.read_transaction() as db:
+                    rows = read_rows(db, part, page)
+                for number, row in rows.items():
+                    record = record_text(entries[number].key)
+                    yield {**common, "record": record, **source, "row": part.layout.document(row)}
 
 
 def _format_minute(at: int) -> str:

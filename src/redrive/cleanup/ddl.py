@@ -106,26 +106,22 @@ class Ddl:
                 for column in missing_columns(self._db, [table]):
                     yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
             elif table in (HOLD_CHANGE, GUARD, HOLD_SOURCE):
-                yield from self._render_script(f"create_{table.name.removeprefix('redrive_')}")
+                yield from self.render_script(f"create_{table.name.removeprefix('redrive_')}")
             else:
                 yield self.render(CreateTable(self.qualified(table)))
 
     def create_indexes(self, tables: Sequence[Table]) -> Iterator[str]:
         """Yield the statements that create the missing indexes."""
         for table in tables:
-            indexes = sa.inspect(self._db).get_indexes(table.name) if self.exists(table) else []
-            missing = [
-                candidate
-                for candidate in self.qualified(table).indexes
-                if candidate.name not in {index["name"] for index in indexes}
-            ]
+            names = set(self._db.scalars(statement("index_names", self._dialect), {"name": table.name}))
+            missing = [index for index in self.qualified(table).indexes if index.name not in names]
             yield from sorted(self.render(CreateIndex(index)) for index in missing)
 
     def upgrade_hold_change(self) -> list[str]:
         """Return the statements that merge the rows of an earlier release's counter table and add its primary key."""
         if not self.exists(HOLD_CHANGE) or self._db.scalar(statement("hold_change_is_current", self._dialect)):
             return []
-        return self._render_script("upgrade_hold_change", create=self._render_template("create_hold_change"))
+        return self.render_script("upgrade_hold_change", create=self.render_template("create_hold_change"))
 
     def count_holds(self, holds: Holds) -> Iterator[str]:
         """Yield the statement that initializes each tenant's counter of legal hold changes to its number of holds.
@@ -159,9 +155,9 @@ class Ddl:
         schemas = [self.function_name(name).rpartition(".")[0] for name in FUNCTIONS]
         path = ", ".join(dict.fromkeys([self.schema, self.separate_schema, *schemas, "pg_temp"]))
         for name, result in FUNCTIONS.items():
-            body, installed = f"\n{self._render_template(name)}\n", self.installed_function(name)
+            body, installed = f"\n{self.render_template(name)}\n", self.installed_function(name)
             if installed is None or (installed.body, installed.settings) != (body, f"search_path={path}"):
-                yield self._render_template(
+                yield self.render_template(
                     "create_function", name=self.function_name(name), result=result, path=path, body=body
                 )
 
@@ -172,10 +168,11 @@ class Ddl:
         location = self._db.scalar(statement("table_schema"), {"name": quote_table(table)}) or self.schema
         return str(self._db.scalar(statement("schema_name"), {"schema": location}))
 
-    def _render_template(self, template: str, /, **values: str) -> str:
+    def render_template(self, template: str, /, **values: str) -> str:
         """Return a statement without its leading comment, and with each ``<name>`` replaced."""
         text = re.sub(r"\A(--.*\n)+", "", sql_text(template, self._dialect)).strip()
         return re.sub(r"<(\w+)>", lambda match: {"schema": self.schema, **values}[match[1]], text)
 
-    def _render_script(self, template: str, /, **values: str) -> list[str]:
-        return self._render_template(template, **values).removesuffix(";").split(";\n")
+    def render_script(self, template: str, /, **values: str) -> list[str]:
+        """Return the statements of a template, each of which ends a line with a semicolon."""
+        return self.render_template(template, **values).removesuffix(";").split(";\n")

@@ -12,13 +12,12 @@ from sqlalchemy import Connection
 
 from redrive.cleanup import outbox
 from redrive.cleanup.archive_format import (
-    keep_only,
-    load_parts,
     records_in,
     use_exact_text,
 )
 from redrive.cleanup.archive_holds import ArchiveHolds
 from redrive.cleanup.archive_index import ArchiveIndex
+from redrive.cleanup.archive_store import StoredBatch
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.claims import claim, next_due
 from redrive.cleanup.guard import hold_version, share_guard
@@ -64,7 +63,8 @@ def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> Non
     for guard in rows.graph.guards:
         hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
     use_exact_text(db)
-    parts = load_parts(db, archive.id)
+    batch = StoredBatch(db, archive.id)
+    parts = batch.load(batch.records)
     held_records = ArchiveHolds(db, rows, archive, parts, index).held_records()
     expired_records = set(records_in(parts)) - held_records
     origin = {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}
@@ -72,4 +72,4 @@ def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> Non
         outbox.add(db, origin, AfterDelete(**job), (part.of(expired_records) for part in parts))
     now = own_time(db)
     erasure_changes = {"erased": archive.erased + len(expired_records), "erased_at": now} if expired_records else {}
-    keep_only(db, archive.id, parts, held_records, held=len(held_records), due_at=now + RECHECK_US, **erasure_changes)
+    batch.remove(expired_records, held=len(held_records), due_at=now + RECHECK_US, **erasure_changes)

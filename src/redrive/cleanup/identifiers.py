@@ -11,6 +11,7 @@ from uuid import UUID
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, func
 
+from redrive.cleanup import archive_values
 from redrive.cleanup.columns import TEXT, is_typed
 from redrive.cleanup.times import parse_instant
 
@@ -52,6 +53,7 @@ def register(connection: sqlite3.Connection) -> None:
     """Define redrive's functions on a SQLite connection. In SQL, they would exceed the parser's nesting limit."""
     connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
     connection.create_function("redrive_instant", 3, parse_instant, deterministic=True)
+    archive_values.register(connection)
 
 
 def ensure_registered(db: sa.Connection) -> None:

@@ -13,8 +13,10 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Table
 
 from redrive.cleanup import archive_tables, replication
-from redrive.cleanup.archive_tables import ARCHIVE_PART, OUTBOX
+from redrive.cleanup.archive_ddl import OBJECT_NAMES, ArchiveDdl
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
+from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.schema import guarded_tables, read_schema
@@ -94,10 +96,11 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     """
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
-    guards, unresolved = {}, set()
+    guards, graphs, unresolved = {}, [], set()
     for policy in policies:
         try:
-            guards[policy.name] = read_schema(db, policy).guards
+            graphs.append(read_schema(db, policy))
+            guards[policy.name] = graphs[-1].guards
         except ConfigError:
             guards[policy.name] = guarded_tables(db, policy)
             unresolved.add(policy.name)
@@ -109,9 +112,9 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     unused_triggers = [] if unresolved else [trigger for trigger, names in trigger_users.items() if not names]
     triggers.remove(unused_triggers)
 
-    optional_tables = dict.fromkeys(table for policy in policies for table in archive_tables.tables_for(policy))
+    has_archive = ddl.exists(ARCHIVE) or any(map(archive_tables.tables_for, policies))
     statements, publications = _plan_statements(
-        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE, *optional_tables], required_triggers, triggers
+        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE], required_triggers, triggers, graphs if has_archive else None
     )
     foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
     kept_guards = {
@@ -126,14 +129,27 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
 
 
 def _plan_statements(
-    db: Connection, ddl: Ddl, tables: Sequence[Table], guards: Iterable[Holds], triggers: TriggerChanges
+    db: Connection,
+    ddl: Ddl,
+    tables: Sequence[Table],
+    guards: Iterable[Holds],
+    triggers: TriggerChanges,
+    archive_graphs: Collection[Graph] | None = None,
 ) -> tuple[list[str], list[str]]:
-    """Return the statements of an installation, and the publications that its table changes affect."""
+    """Return the statements of an installation, and the publications that its table changes affect.
+
+    With ``archive_graphs``, they include the archive and the indexes that those policies need in it.
+    """
     create, upgrade = list(ddl.create_tables(tables)), ddl.upgrade_hold_change()
+    indexes = list(ddl.create_indexes(tables))
+    if archive_graphs is not None:
+        archive = ArchiveDdl(db, ddl)
+        create += archive.create_tables()
+        indexes += archive.create_indexes(archive_graphs)
     statements = [
         *ddl.create_schema(),
         *create,
-        *ddl.create_indexes(tables),
+        *indexes,
         *(sql for holds in guards for sql in ddl.count_holds(holds)),  # scans the hold tables before they are locked
         *ddl.create_functions(),
         *triggers.statements(),
@@ -147,16 +163,17 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
-    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED_TABLES, HOLD_SOURCE]
+    tables = [*_REQUIRED_TABLES, HOLD_SOURCE]
     functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),
         *(compose("drop_function", function=function.name) for function in functions if function),
+        *ArchiveDdl(db, ddl).drop(),
         *(compose("drop_table", table=ddl.name(table)) for table in tables if ddl.exists(table)),
     ]
     contents = {
         "schema": ddl.separate_schema,
-        "names": [*(table.name for table in tables), *FUNCTIONS, LEGACY_FUNCTION],
+        "names": [*(table.name for table in tables), *OBJECT_NAMES, *FUNCTIONS, LEGACY_FUNCTION],
     }
     if ddl.separate_schema and db.scalar(statement("schema_is_removable"), contents):
         statements.append(compose("drop_schema", schema=ddl.separate_schema))

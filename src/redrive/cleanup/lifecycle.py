@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup import installation
+from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.installation import SchemaChange
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.target import SweptDatabase, SweptDatabaseError, SweptDatabases
@@ -61,6 +62,9 @@ class Lifecycle:
                     *(", ".join(tables), policy, policy),
                 )
         _warn_if_unmatched(forget, changes.values())
+        for target in changes:
+            while migrate_next(target):
+                pass
         return sorted(policy.name for policies in self._databases.values() for policy in policies)
 
     def install_sql(self, forget: Collection[str]) -> str:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from redrive.cleanup.admission import SweepPartition
-from redrive.cleanup.archive_tables import OUTBOX
+from redrive.cleanup.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.cleanup.claims import claim, next_due
 from redrive.cleanup.target import SweptDatabase
 from redrive.errors import RedriveError
@@ -28,24 +28,27 @@ class JobQueue(NamedTuple):
     """Enqueues prepared jobs idempotently."""
 
 
-def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue) -> bool:
+def relay_next(target: SweptDatabase, policies: Collection[str] | None, queue: JobQueue) -> bool:
     """Enqueue the jobs of one outbox entry whose handler is registered. Returns whether there was such an entry.
 
     A job that the ledger would reject stays in the outbox, without delaying the others.
     """
-    runnable = OUTBOX.c.handler.in_(list(queue.handlers()))
+    handler = sa.select(OUTBOX_PAYLOAD.c.handler).where(OUTBOX_PAYLOAD.c.entry == OUTBOX.c.id).scalar_subquery()
+    runnable = handler.in_(list(queue.handlers()))
     with target.read_transaction() as db:
         if db.scalar(next_due(db, OUTBOX, policies, runnable)) is None:
             return False
     with target.write_transaction() as db:
         entry = claim(db, OUTBOX, policies, runnable)
-    if entry is None:
-        return False
+        if entry is None:
+            return False
+        is_entry = OUTBOX_PAYLOAD.c.entry == entry.id
+        contents = db.execute(sa.select(OUTBOX_PAYLOAD).where(is_entry)).one()
     tenant = SweepPartition(entry.policy, entry.sweep, 0, 0, entry.tenant).label
     jobs, rejected, problem = [], {}, ""
-    for key, payload in entry.payloads.items():
+    for key, payload in contents.payloads.items():
         try:
-            jobs.append(queue.prepare(entry.handler, payload, key, tenant))
+            jobs.append(queue.prepare(contents.handler, payload, key, tenant))
         except RedriveError as exc:
             rejected[key], problem = payload, exc.message
     if jobs:
@@ -53,7 +56,8 @@ def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue
     with target.write_transaction() as db:
         if rejected:
             _log.warning("%s: %d after_delete jobs stay in the outbox: %s", entry.sweep, len(rejected), problem)
-            db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(payloads=rejected, jobs=len(rejected)))
+            db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(jobs=len(rejected)))
+            db.execute(sa.update(OUTBOX_PAYLOAD).where(is_entry).values(payloads=rejected))
         else:
             db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
     return True

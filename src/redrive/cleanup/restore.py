@@ -12,13 +12,12 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_format import (
-    keep_only,
-    load_parts,
     records_in,
     use_exact_text,
 )
 from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_report import batch_conditions, batches, layouts, record_text
+from redrive.cleanup.archive_store import StoredBatch
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.batch import PartitionResult
 from redrive.cleanup.links import lineages
@@ -176,7 +175,8 @@ class Restore:
         # The lock excludes erasure and other restores.
         header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive).with_for_update()).one()
         use_exact_text(db)
-        parts = load_parts(db, archive)
+        stored = StoredBatch(db, archive)
+        parts = stored.load(stored.records)
         batch = BatchRestore(db, schema, header, parts, self._previewed, self._index)
         batch.run()
         restored_records = set(records_in(parts)) - set(batch.conflicts)
@@ -187,7 +187,7 @@ class Restore:
                 "restored": header.restored + len(restored_records),
                 "held": min(header.held, len(batch.conflicts)),
             }
-            keep_only(db, archive, parts, batch.conflicts, **changes)
+            stored.remove(restored_records, **changes)
         for part in parts:
             count = len(part.of(restored_records).rows)
             # These rows were not deleted, but had a foreign key reset.

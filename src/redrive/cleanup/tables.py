@@ -19,6 +19,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import JSON, BigInteger, Column, Connection, Integer, MetaData, Table, Text, UniqueConstraint
+from sqlalchemy.engine import ObjectKind
 
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.policy import RetentionPolicy
@@ -204,7 +205,7 @@ def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
 
 def missing_columns(db: Connection, tables: Sequence[Table]) -> list[Column[Any]]:
     """Return the columns of ``tables`` that the database lacks, including all columns of a missing table."""
-    reflected = sa.inspect(db).get_multi_columns(filter_names=[table.name for table in tables])
+    reflected = sa.inspect(db).get_multi_columns(filter_names=[table.name for table in tables], kind=ObjectKind.ANY)
     present = {(table, column["name"]) for (_, table), columns in reflected.items() for column in columns}
     return [column for table in tables for column in table.c if (table.name, column.name) not in present]
 

@@ -13,6 +13,7 @@ from typing import Final
 import sqlalchemy as sa
 
 from redrive.cleanup.archive_index import ArchiveIndex
+from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.archive_tables import are_installed
 from redrive.cleanup.erasure import erase_next
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
@@ -59,7 +60,11 @@ class SweepMaintenance:
         self, indexes: Mapping[SweptDatabase, ArchiveIndex], target: SweptDatabase, policy: RetentionPolicy
     ) -> bool:
         """Enqueue one outbox entry's jobs, or else erase one expired archive batch. Return False if idle."""
-        return relay_next(target, [policy.name], self._queue) or erase_next(target, policy, indexes[target])
+        return (
+            migrate_next(target)
+            or relay_next(target, [policy.name], self._queue)
+            or erase_next(target, policy, indexes[target])
+        )
 
     def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:

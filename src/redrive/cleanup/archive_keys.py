@@ -1,0 +1,80 @@
+"""The SQL expressions by which archived rows are indexed.
+
+An index covers columns by name, in every table, so it also finds rows that were archived before it existed. Its search
+key ignores case, padding and outer zeros, because values that differ in these can be equal. A search therefore finds
+candidates, and compares their values afterwards.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable
+from functools import reduce
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, func
+
+from redrive.cleanup.columns import TEXT
+from redrive.cleanup.tables import compose
+from redrive.ledger.tx import Dialect
+
+ANY_KEY: Final = "'*'"
+"""The search key of SQLite's floats and invalid UTF-8, which SQL cannot decode. They are candidates in every search."""
+_KEY_LENGTH: Final = 600
+"""In characters, so that a key fits in the 2,704 bytes of a PostgreSQL index entry."""
+
+
+def index_name(columns: Iterable[str]) -> str:
+    """Name the index of some columns. On PostgreSQL, ``ARCHIVE_ROW`` has their search key in a column of this name."""
+    return f"redrive_archive_key_{hashlib.sha256(json.dumps(sorted(columns)).encode()).hexdigest()[:16]}"
+
+
+def quote_text(dialect: Dialect, text: str) -> str:
+    """Return a string literal. SQLite would not match an expression with parameters to its index."""
+    literal = "'" + text.replace("'", "''") + "'"
+    return "E" + literal.replace("\\", "\\\\") if dialect == "postgres" and "\\" in text else literal
+
+
+def cell_position(dialect: Dialect, column: str) -> str:
+    """Return SQL for a column's position in an archived row, which is NULL if the row lacks the column."""
+    return compose("cell_position", dialect, name=quote_text(dialect, column)).strip()
+
+
+def cell_text(dialect: Dialect, column: str) -> str:
+    """Return SQL for the stored form of a column of an archived row."""
+    return compose("cell_text", dialect, position=cell_position(dialect, column)).strip()
+
+
+def stored_key(dialect: Dialect, columns: Iterable[str]) -> ColumnElement[Any]:
+    """Return the search key of an archived row, which must be alone in the innermost FROM clause."""
+    key = _join(dialect, [sa.literal_column(cell_text(dialect, column)) for column in sorted(columns)])
+    if dialect == "postgres":
+        return key
+    return func.iif(key.op("GLOB")(sa.literal_column("""'*{"[rt]e[ax][lt]":*'""")), sa.literal_column(ANY_KEY), key)
+
+
+def search_key(dialect: Dialect, values: dict[str, ColumnElement[Any]]) -> ColumnElement[Any]:
+    """Return the search key of the rows that have these values, by column."""
+    return _join(dialect, [_stored_form(dialect, values[column]) for column in sorted(values)])
+
+
+def _stored_form(dialect: Dialect, value: ColumnElement[Any]) -> ColumnElement[Any]:
+    if dialect == "sqlite":
+        return func.iif(func.typeof(value) == "blob", func.printf('{"blob":"%s"}', func.hex(value)), value)
+    if isinstance(value.type, sa.LargeBinary):  # a cast would depend on bytea_output
+        return sa.literal("\\x").concat(func.encode(value, "hex"))
+    return sa.cast(value, TEXT).collate("default")
+
+
+def _join(dialect: Dialect, values: list[ColumnElement[Any]]) -> ColumnElement[Any]:
+    length, padding = sa.literal_column(str(_KEY_LENGTH // len(values))), sa.literal_column("'0. '")
+    texts: list[ColumnElement[Any]] = [
+        func.lower(func.substr(value, sa.literal_column("1"), length)) for value in values
+    ]
+    if dialect == "postgres":
+        texts = [func.btrim(text.collate("C"), padding) for text in texts]
+    else:
+        texts = [func.trim(text, padding) for text in texts]
+    return reduce(lambda left, right: left.concat(sa.literal_column("','")).concat(right), texts)

@@ -1,0 +1,52 @@
+"""Migrate the archives and outbox entries that 0.6.0 wrote.
+
+0.6.0 stores each part as one JSON value. Triggers split that value into rows, inside the database: when a 0.6.0 worker
+inserts a part, and when this module gives an existing part its ID. They also move the batch's due time to a column that
+0.6.0 does not read, so that its workers never erase a migrated batch.
+"""
+
+from __future__ import annotations
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_store import check_migrated, new_part_id, unmigrated_batch
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW, NO_INLINE_JOBS, OUTBOX, OUTBOX_PAYLOAD
+from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
+
+
+def migrate_next(target: SweptDatabase) -> bool:
+    """Migrate one batch and one outbox entry in a transaction, and return whether there was either.
+
+    Raises :class:`ConfigError` if the tables have not been upgraded.
+    """
+    with target.read_transaction() as db:
+        if not sa.inspect(db).has_table(ARCHIVE_ROW.name):
+            return check_migrated(db)
+        archive = db.scalar(unmigrated_batch())
+        entry = db.scalar(sa.select(OUTBOX.c.id).where(OUTBOX.c.handler > "").order_by(OUTBOX.c.handler).limit(1))
+    if archive is None and entry is None:
+        return False
+    with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
+        if archive is not None:
+            _migrate_batch(db, archive)
+        if entry is not None:
+            _migrate_entry(db, entry)
+    return True
+
+
+def _migrate_batch(db: Connection, archive: str) -> None:
+    # The update also locks the batch against restores and erasures by 0.6.0.
+    batch = sa.table(ARCHIVE.name, *map(sa.column, ("id", "due_at", "erase_at")))
+    due_at = sa.func.coalesce(batch.c.due_at, batch.c.erase_at)
+    db.execute(sa.update(batch).where(batch.c.id == archive).values(due_at=due_at))
+    is_unmigrated = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.id.is_(None)
+    db.execute(sa.update(ARCHIVE_PART).where(*is_unmigrated).values(id=ARCHIVE_PART.c.position - new_part_id()))
+
+
+def _migrate_entry(db: Connection, entry: str) -> None:
+    """Protect an entry's payloads. Their source is unknown, so only roles that can erase archives may read them."""
+    is_unmigrated = OUTBOX.c.id == entry, OUTBOX.c.handler != ""
+    jobs = sa.select(*OUTBOX.c["id", "handler", "payloads"]).where(*is_unmigrated).with_for_update()
+    db.execute(sa.insert(OUTBOX_PAYLOAD).from_select(["entry", "handler", "payloads"], jobs))
+    db.execute(sa.update(OUTBOX).where(*is_unmigrated).values(NO_INLINE_JOBS))

@@ -1,0 +1,49 @@
+-- Expressions and queries over archived rows. A row has its values in `cells`, and their names in `columns`.
+
+-- name: cell_position (postgres)
+array_position(columns, {name})
+
+-- name: cell_position (sqlite)
+json_extract(columns, '$.' || hex({name}))
+
+-- name: cell_positions (sqlite)
+-- The value of `columns` for a JSON array of names. They are in hexadecimal, because a JSON path cannot quote every name.
+SELECT json_group_object(hex(value), key) FROM json_each(:names)
+
+-- name: cell_text (postgres)
+cells[{position}]
+
+-- name: cell_text (sqlite)
+json_extract(cells, '$[' || {position} || ']')
+
+-- name: cell_value (sqlite)
+CASE WHEN json_type({row}, '$[' || {position} || '].text') IS NULL THEN redrive_archived({row}, {position})
+ELSE CAST(redrive_archived({row}, {position}) AS TEXT) END
+
+-- name: cells_size (postgres)
+octet_length(array_to_string(cells, ''))
+
+-- name: cells_size (sqlite)
+length(cells)
+
+-- name: current_table (postgres)
+coalesce(
+    (SELECT replace(CAST(CAST(oid AS regclass) AS text), '"', '') FROM pg_class WHERE oid = source),
+    CASE WHEN to_regclass('"' || replace(table_name, '.', '"."') || '"') IS NOT NULL THEN table_name END)
+
+-- name: current_table (sqlite)
+(SELECT name FROM sqlite_master WHERE type = 'table' AND name = table_name COLLATE NOCASE)
+
+-- name: can_read_table (postgres)
+SELECT has_table_privilege(source, 'SELECT') AND NOT row_security_active(source) FROM to_regclass(:name) AS source
+
+-- name: has_triggers (postgres)
+-- Whether one of the tables has a trigger on DELETE (8) or UPDATE (16).
+SELECT EXISTS (
+    SELECT FROM pg_trigger WHERE NOT tgisinternal AND tgtype & 24 <> 0
+        AND tgrelid IN (SELECT to_regclass(name) FROM json_array_elements_text(CAST(:tables AS json)) AS name))
+
+-- name: has_triggers (sqlite)
+SELECT EXISTS (
+    SELECT 1 FROM sqlite_master
+    WHERE type = 'trigger' AND '"' || tbl_name || '"' COLLATE NOCASE IN (SELECT value FROM json_each(:tables)))

@@ -1,0 +1,130 @@
+"""The archive stores exact rows, of any size, and shows them only to roles that can read their source."""
+
+from __future__ import annotations
+
+import tracemalloc
+
+import pytest
+from tests.cleanup.archive_support import (
+    ARCHIVED,
+    AT,
+    add_lines,
+    add_notes,
+    contents,
+    end_undo_period,
+    role_url,
+    run_sweep,
+    tables_showing,
+    upkeep,
+)
+from tests.support.swept_support import Swept
+
+from redrive import Redrive
+from redrive.errors import ConfigError
+
+WITH_JOBS = {**ARCHIVED, "after_delete": {"handler": "forget", "columns": ["body"]}}
+ALL_OF_REDRIVE = "ALL ON ALL TABLES IN SCHEMA redrive_cleanup"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_invalid_utf8_is_archived_and_restored_exactly(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1)
+    swept.do("ALTER TABLE note ADD body", "UPDATE note SET body = CAST(x'61ff00eda080' AS TEXT)")
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        assert [row["row"]["body"] for row in app.sweeps.export(sweep)] == ["\\x61ff00eda080"]
+        assert app.sweeps.restore(sweep, reason="mistake").restored == 1
+    with swept.engine.begin() as db:
+        assert db.exec_driver_sql("SELECT typeof(body), hex(body) FROM note").all() == [("text", "61FF00EDA080")]
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite")
+def test_parent_is_archived_as_it_was_before_the_triggers_of_its_children(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2)
+    add_lines(swept, 1, 2)
+    swept.do("ALTER TABLE note ADD total INTEGER DEFAULT 50")
+    action = "BEGIN UPDATE note SET total = 0 WHERE id = OLD.note; END"
+    if swept.engine.name == "postgresql":
+        body = action.replace("END", "RETURN NULL; END")
+        swept.do(f"CREATE FUNCTION subtract() RETURNS trigger LANGUAGE plpgsql AS '{body}'")
+        action = "EXECUTE FUNCTION subtract()"
+    swept.do(f"CREATE TRIGGER subtract AFTER DELETE ON line FOR EACH ROW {action}")
+    before = contents(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        assert [row["row"].get("total") for row in app.sweeps.export(sweep)] == [50, 50, None, None]
+        app.sweeps.restore(sweep, reason="mistake")
+    assert (contents(swept), swept.count("redrive_archive_row")) == (before, 0)
+
+
+@pytest.mark.full
+def test_rows_of_an_inheriting_table_are_not_deleted_without_their_own_columns(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    swept.make()
+    add_notes(swept, 1)
+    add_lines(swept, 1)
+    swept.do("CREATE TABLE gift (wish text) INHERITS (line)", "INSERT INTO gift VALUES (11, 1, 'best')")
+    before = contents(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = app.sweeps.run("notes", AT).id
+        app.run(burst=True)
+        assert "inherits" in next(app.sweeps.tenants(sweep)).problem
+    assert contents(swept) == before
+
+
+def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    swept.make()
+    add_notes(swept, 1)
+    swept.do("ALTER TABLE note ADD body text DEFAULT 'diagnosis'")
+    with (
+        swept.app(notes=WITH_JOBS) as app,
+        role_url(swept, "pg_read_all_data") as analyst,
+        role_url(swept, ALL_OF_REDRIVE) as other_worker,
+        role_url(swept, ALL_OF_REDRIVE, "SELECT (id, tenant, at) ON note") as without_column,
+    ):
+
+        def readers() -> list[str]:
+            return [url for url in (analyst, other_worker, without_column) if tables_showing(url, "diagnosis")]
+
+        sweep = run_sweep(app)
+        assert readers() == [analyst]
+        swept.do("ALTER TABLE note ENABLE ROW LEVEL SECURITY")
+        assert readers() == []
+        restricted = Redrive(swept.ledger, cleanup={"notes": {**WITH_JOBS, "database": other_worker}})
+        with restricted, pytest.raises(ConfigError, match="note"):
+            list(restricted.sweeps.export(sweep))
+        end_undo_period(swept)
+        upkeep(app)
+        assert (app.sweeps.show(sweep).archive.pending_jobs, readers()) == (1, [])
+        swept.do("ALTER TABLE note DISABLE ROW LEVEL SECURITY")
+        assert readers() == [analyst]
+        swept.do("DROP TABLE note")
+        assert analyst not in readers()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("ending", ["restored", "erased"])
+def test_batch_above_256_megabytes_needs_little_memory(swept: Swept, ending: str) -> None:
+    swept.make()
+    add_notes(swept, *range(950))
+    body = "hex(zeroblob(150000))" if swept.engine.name == "sqlite" else "repeat('0', 300000)"
+    swept.do("ALTER TABLE note ADD body TEXT", f"UPDATE note SET body = {body}")
+    with swept.app(notes={**ARCHIVED, "statement_timeout": "60s"}) as app:
+        tracemalloc.start()
+        try:
+            sweep = run_sweep(app)
+            assert swept.count("redrive_archive") == 1
+            assert sum(len(row["row"]["body"]) for row in app.sweeps.export(sweep)) == 285_000_000
+            if ending == "restored":
+                app.sweeps.restore(sweep, reason="mistake")
+            end_undo_period(swept)
+            upkeep(app)
+            assert getattr(app.sweeps.show(sweep).archive, ending) == 950
+            assert tracemalloc.get_traced_memory()[1] < 100_000_000
+        finally:
+            tracemalloc.stop()
