@@ -76,6 +76,8 @@ AUDIT_DETAILS = {
     "secrets.rekeyed": "`ledger` | The key's ID and the number of secrets, per batch",
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
+    "tenant.erased tenant.erasure_started": "`tenant NAME` | The erased counts",
+    "tenant.redacted": "`audit log` | The tenant, and a seal for each redacted entry",
     "token.created token.revoked": "`token NAME` | Role, tenants, event types and expiry",
     "token.sessions_revoked": "`tenant NAME` or `user NAME` | The tenants, the user, and the revoked counts",
 }

@@ -13,6 +13,7 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 from redrive import AddressPolicy, JobSpec, Permanent, Policy, Redrive, WorkerSettings
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
+from redrive.erasure.engine import TenantEraser
 from redrive.insight.failures import snapshot
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
@@ -246,6 +247,14 @@ def retention(scene):
     return lambda: scene.count("delivery") == 0
 
 
+def erasures(scene):
+    app = scene.open()
+    app.enqueue("job", key=1, tenant="acme", delay="1d")
+    TenantEraser(app.ledger).start("acme", actor="ann", reason="account closed")
+    scene.pass_time("10s")
+    return scene.has("tenant_erasure WHERE finished_at IS NOT NULL")
+
+
 class Case(NamedTuple):
     arrange: Callable
     """Leaves work for the duty, and returns a function that tells whether it has been done."""
@@ -273,5 +282,6 @@ CASES = {
     DutyKind.LIMITS: Case(limits, False),
     DutyKind.FAILURES: Case(failures, False),
     DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
+    DutyKind.ERASURES: Case(erasures, True, ("child", "relay")),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
 }

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from redrive.alerts.notices import AlertNotice
 from redrive.alerts.tracking import AlertGroup, group_incidents
 from redrive.domain.delivery import Lease
-from redrive.domain.handlers import ALERT
+from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import Policy
 from redrive.insight.health.records import HealthReport
 from redrive.ledger.base import Ledger
@@ -25,7 +25,7 @@ from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tx import Tx
 from redrive.producer.notices import enqueue_notice
 
-TENANT: Final = "redrive.alerts"
+TENANT: Final = ALERT_TENANT
 """The tenant of the notices' jobs."""
 _POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m")
 

@@ -24,6 +24,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.audit_tenants import attribution
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Row, Tx
 
@@ -162,7 +163,9 @@ class Tokens:
                 raise NotFound(f"no token {token_id}", param="id", hint="see: redrive token list")
             view = TokenView.from_row(rows[0])
             if tx.run(sql("token_revoke"), (view.id, now, str(actor))):
-                append_audit(tx, now, actor, "token.revoked", f"token {view.actor}", reason)
+                append_audit(
+                    tx, now, actor, "token.revoked", f"token {view.actor}", reason, tenant=attribution(view.tenants)
+                )
             return TokenView.from_row(tx.rows(sql("token_list"), (view.id,))[0])
 
         return self._ledger.transact_sync(write, "operator")

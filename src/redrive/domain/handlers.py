@@ -14,6 +14,8 @@ SWEEPS: Final = frozenset({SWEEP, CLEANUP})
 """Handlers that delete rows across all tenants, regardless of the job's tenant."""
 ALERT: Final = "redrive.alert"
 """The handler of the jobs that send alert notices. A background duty runs them, so no worker lists it."""
+ALERT_TENANT: Final = "redrive.alerts"
+"""The tenant of those jobs."""
 QUEUE_PREFIX: Final = "queue."
 """Prefix of the handlers that publish to configured queues."""
 OWN_RETENTION: Final = "ledger"

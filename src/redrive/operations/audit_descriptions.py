@@ -31,6 +31,8 @@ _TEMPLATES: Final = {
     "endpoint.secret_revealed": "viewed the signing secret of {}",
     "endpoint.template": "set the endpoint template",
     "event.payload_erased": "erased the payload of event {}",
+    "tenant.erasure_started": "started erasing {}",
+    "tenant.redacted": "redacted entries of the {}",
     "secrets.rekeyed": "encrypted the stored secrets with the current key",
     "token.sessions_revoked": "revoked the sign-in links and sessions of {}",
     "delivery.arguments_viewed": "viewed the arguments of {}",
@@ -130,6 +132,8 @@ def _describe_change(action: str, before: Any, after: Any) -> str:
     if action == "gate.resumed" and isinstance(before, dict):
         until = f" until {before['until']}" if before.get("until") else ""
         return f"was paused by {before.get('placed_by')}{until}"
+    if action == "tenant.redacted" and isinstance(after, dict):
+        return f"tenant {after.get('tenant')}, entries {', '.join(after.get('seals', ()))}"
     if action == "endpoint.resend" and isinstance(after, dict):
         original, sent_as = after.get("delivery"), after.get("sent_as")
         return f"{original} was {before}" + ("" if sent_as == original else f", copied as {sent_as}")

@@ -28,6 +28,7 @@ from redrive.ledger.queries.ambiguity import assess_effects
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.bulk_report import BulkReport
@@ -281,7 +282,8 @@ class _BulkRun:
             cancel(tx, now, states, self._actor, self._reason)
             action = "deliveries.cancelled"
         target = batch.changed[0].id if len(batch.changed) == 1 else "deliveries"
-        append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(details))
+        tenant = tenant_of_deliveries(tx, (row.seq for row in batch.changed))
+        append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(details), tenant=tenant)
         return batch
 
     def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:

@@ -34,6 +34,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
@@ -200,14 +201,15 @@ class DeadLetters:
 
         def close(tx: Tx, now: int, part: Sequence[int]) -> int:
             unchanged = [
-                row.letter
+                row
                 for row in lock_dead_letters(tx, part)
                 if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
             ]
-            count = close_dead_letters(tx, unchanged, (kind, now, None, str(actor), reason))
+            count = close_dead_letters(tx, [row.letter for row in unchanged], (kind, now, None, str(actor), reason))
             if count:
                 after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
-                append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
+                tenant = tenant_of_deliveries(tx, (row.seq for row in unchanged))
+                append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after, tenant=tenant)
             return count
 
         batches = (sorted_numbers[first : first + _BATCH_SIZE] for first in range(0, len(sorted_numbers), _BATCH_SIZE))

@@ -42,6 +42,7 @@ ARCHIVE_INTERVAL_S: Final = 10.0
 CLEANUP_INTERVAL_S: Final = 10.0
 AUTO_DISABLE_INTERVAL_S: Final = 10.0
 ENDPOINTS_TURN_S: Final = 5.0
+ERASURES_INTERVAL_S: Final = 10.0
 RECONCILE_INTERVAL_S: Final = 60.0
 FAILURES_INTERVAL_S: Final = 5.0
 REPLAY_INTERVAL_S: Final = 3.0
@@ -50,7 +51,7 @@ RETENTION_TURN_S: Final = 3600.0
 SCHEDULE_INTERVAL_S: Final = 1.0
 TENANT_SCHEDULES_INTERVAL_S: Final = 1.5
 _PURGE_SLICE_S: Final = 0.05
-"""Seconds after which a run of retention starts no further transaction."""
+"""Seconds after which a run of retention or of an erasure starts no further transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
         FunctionDuty(DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once)),
         _Endpoints(app),
+        _Erasures(app),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger))),
@@ -237,6 +239,27 @@ class _Replays(Duty):
         has_progressed, has_more, pause_s = self._driver.step_all(time.monotonic(), force=final)
         # Without a pause, the last step was passing over blocked items.
         return DutyResult(has_progressed or (has_more and not pause_s), again_s=pause_s, is_unfinished=has_more)
+
+
+class _Erasures(Duty):
+    """Continues the erasures of tenants that no caller is advancing. It rests for as long as each run took."""
+
+    def __init__(self, app: Application) -> None:
+        super().__init__(DutyKind.ERASURES, ERASURES_INTERVAL_S, signal=WorkSignal.ERASURES)
+        self._app = app
+
+    async def _run(self, final: bool) -> DutyResult:
+        return await in_thread(self._continue)()
+
+    def _continue(self, stop: threading.Event) -> DutyResult:
+        ledger, started_at = self._app.ledger, time.monotonic()
+        for tenant, due_at in ledger.peek_sync(lambda tx: tx.rows(sql("tenant_erasure_next"))):
+            if due_at <= ledger.estimate():
+                from redrive.erasure.engine import TenantEraser
+
+                TenantEraser(ledger).run_in_worker(tenant, _PURGE_SLICE_S)
+                return DutyResult(worked=True, rest_s=time.monotonic() - started_at, again_s=0.0)
+        return IDLE
 
 
 class _Retention(Duty):

@@ -172,7 +172,14 @@ class TenantSchedules:
             while (old := tenant_schedules.find(tx, new.tenant, name, lock=True)) is None:
                 if tenant_schedules.insert(tx, new):  # fails if a concurrent call has just created the schedule
                     append_audit(
-                        tx, now, actor, "schedule.created", _target(new), reason, after=json.dumps(_audited(new))
+                        tx,
+                        now,
+                        actor,
+                        "schedule.created",
+                        _target(new),
+                        reason,
+                        after=json.dumps(_audited(new)),
+                        tenant=new.tenant,
                     )
                     return _view(tx, new)
             if old[: len(definition)] == definition:
@@ -184,7 +191,15 @@ class TenantSchedules:
             tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
             after = _audited(row) | {"payload_changed": row.payload != old.payload}
             append_audit(
-                tx, now, actor, "schedule.changed", _target(row), reason, json.dumps(_audited(old)), json.dumps(after)
+                tx,
+                now,
+                actor,
+                "schedule.changed",
+                _target(row),
+                reason,
+                json.dumps(_audited(old)),
+                json.dumps(after),
+                tenant=row.tenant,
             )
             return _view(tx, row)
 
@@ -296,7 +311,7 @@ class TenantSchedules:
                 raise Conflict(f"{name} is already paused by {row.paused_by}: {row.paused_why}", param="name")
             row = row._replace(check_at=None, paused_at=now, paused_by=check_label(actor, "actor"), paused_why=reason)
             tenant_schedules.update(tx, row)
-            append_audit(tx, now, actor, "schedule.paused", _target(row), reason)
+            append_audit(tx, now, actor, "schedule.paused", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
         return self._commit(write)
@@ -324,7 +339,7 @@ class TenantSchedules:
             row = _skip_elapsed(tx, now, row, row, DueDecision.PAUSED)
             row = row._replace(check_at=row.next_at, error=None, paused_at=None, paused_by=None, paused_why=None)
             tenant_schedules.update(tx, row)
-            append_audit(tx, now, actor, "schedule.resumed", _target(row), reason)
+            append_audit(tx, now, actor, "schedule.resumed", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
         return self._commit(write)
@@ -345,7 +360,9 @@ class TenantSchedules:
         def write(tx: Tx, now: int) -> TenantScheduleView:
             row = _resolve(tx, actor, tenant, name, lock=True)
             tenant_schedules.delete(tx, row)
-            append_audit(tx, now, actor, "schedule.removed", _target(row), reason, json.dumps(_audited(row)))
+            append_audit(
+                tx, now, actor, "schedule.removed", _target(row), reason, json.dumps(_audited(row)), tenant=row.tenant
+            )
             return _view(tx, row)
 
         return self._commit(write)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -14,6 +15,7 @@ from redrive.bridge.letters.task_failures import TaskFailureBatch
 from redrive.bridge.message import CONTENT_TYPE, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
@@ -36,6 +38,7 @@ from redrive.ledger.tx import Tx
 
 COUNTS: Final = ("imported", "failed_again", "possible_copies", "unknown_origin", "assumed_origin", "already_imported")
 """The counts that an import reports. The middle three are included in ``imported``."""
+_log = logging.getLogger("redrive.bridge")
 
 
 class _Lineage(NamedTuple):
@@ -70,7 +73,7 @@ def insert_dead_letters(
     """Store dead letters like :func:`store`, but without an audit entry."""
     prefer_index_scans(tx)
     lock_queues(tx, (queue.name for queue in source.origins))
-    entries = _new_entries(tx, source, letters)
+    entries = _without_erased(tx, _new_entries(tx, source, letters))
     tasks = TaskFailureBatch(tx, now, [(entry.task_key, entry.letter) for entry in entries if entry.task_key])
     entries = [
         entry for entry in entries if not entry.task_key or tasks.admit(entry.task_key, entry.letter, entry.queue)
@@ -137,6 +140,21 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
         ordinal += batch_counts[dead_letter.foreign_id]
         entries.append(_PendingImport(dead_letter, queue, ordinal, copy_of, key))
     return entries
+
+
+def _without_erased(tx: Tx, entries: list[_PendingImport]) -> list[_PendingImport]:
+    """Drop the messages that failed before their tenant's erasure finished, and warn of the tenant's later ones."""
+    tenants = sorted({entry.letter.tenant for entry in entries} - {DEFAULT_TENANT})
+    erased_at: dict[str, int | None] = dict(tx.rows(sql("tenants_erased"), (json.dumps(tenants),)) if tenants else ())
+
+    def is_erased(letter: BrokerDeadLetter) -> bool:
+        finished_at = erased_at.get(letter.tenant, 0)
+        return finished_at is None or 0 < (letter.failure.at or 0) <= finished_at
+
+    admitted = [entry for entry in entries if not is_erased(entry.letter)]
+    for tenant in erased_at.keys() & {entry.letter.tenant for entry in admitted}:
+        _log.warning("importing new dead letters of the erased tenant %s; to delete them, erase it again", tenant)
+    return admitted
 
 
 def _find_sender_tenant(tx: Tx, queue: QueueSettings, dead_letter: BrokerDeadLetter) -> str | None:

@@ -139,6 +139,14 @@ def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
     if report.ok:
         checkpoint_note = ", matching the checkpoint" if checkpoint else ""
         output.line(f"the audit log is intact: {plural(report.entries, 'entry')}{checkpoint_note}", style="green")
+        if report.redacted:
+            output.line(f"erasures of tenants have redacted {plural(report.redacted, 'entry')}")
+        if report.new_redactions:
+            output.line(
+                "entries were redacted after the latest checkpoint; confirm the erasures, then save a new checkpoint; "
+                "to list them, run: redrive ledger audit list --action tenant.redacted",
+                style="yellow",
+            )
         if not checkpoint:
             output.note(
                 "detecting truncation requires an earlier checkpoint; create one with: redrive ledger audit checkpoint"

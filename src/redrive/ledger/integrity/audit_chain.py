@@ -17,6 +17,7 @@ from typing import Any, Final, Self
 from redrive.domain.values import utc_us
 from redrive.errors import EnvironmentMismatch, InvalidInput
 from redrive.ledger.base import Ledger
+from redrive.ledger.integrity.audit_redaction import RedactionSeals
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, audit_digest
@@ -90,6 +91,12 @@ class ChainReport(Record):
     """Number of further breaks in the chain after the first."""
     checkpoint: str | None
     """A new checkpoint for the latest entry, or None if verification failed."""
+    redacted: int = 0
+    """Number of entries that erasures of tenants have redacted."""
+    new_redactions: tuple[int, ...] = ()
+    """The ``tenant.redacted`` entries that follow the latest checkpoint but redact entries before it. Confirm that
+    these erasures were intended: the checkpoint no longer protects the entries up to the last one that they redact.
+    """
 
     @property
     def ok(self) -> bool:
@@ -148,6 +155,7 @@ def verify_chain(
     last_entry, previous_digest = 0, GENESIS
     entry_count = extra_breaks = 0
     first_break: InvalidAuditEntry | None = None
+    seals = RedactionSeals(ledger)
     for number, *row, digest in _read_entries(ledger):
         entry_count += 1
         if progress is not None and entry_count % _PAGE_SIZE == 0:
@@ -156,7 +164,8 @@ def verify_chain(
             digests[number] = digest
         if digest in numbers:
             numbers[digest] = number
-        if number != last_entry + 1 or audit_digest(previous_digest, *row) != digest:
+        is_valid = audit_digest(previous_digest, *row) == digest or seals.check(number, previous_digest, row, digest)
+        if number != last_entry + 1 or not is_valid:
             extra_breaks += first_break is not None
             first_break = first_break or _classify_break(ledger, last_entry, previous_digest, number, row, digest)
         if number > 0:
@@ -167,7 +176,14 @@ def verify_chain(
         if problem is not None
     )
     final_checkpoint = Checkpoint(ledger.environment, last_entry, ledger.estimate(), previous_digest)
-    return ChainReport(entry_count, problems, extra_breaks, None if problems else str(final_checkpoint))
+    return ChainReport(
+        entries=entry_count,
+        wrong=problems,
+        more=extra_breaks,
+        checkpoint=None if problems else str(final_checkpoint),
+        redacted=len(seals.verified),
+        new_redactions=seals.crossing(max(digests, default=0)),
+    )
 
 
 def _read_entries(ledger: Ledger) -> Iterator[Row]:

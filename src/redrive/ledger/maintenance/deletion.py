@@ -1,4 +1,4 @@
-"""Deletion of expired deliveries and events. All functions run in the caller's purge transaction."""
+"""Deletion of expired or erased deliveries and events. All functions run in the caller's purge transaction."""
 
 from __future__ import annotations
 
@@ -47,6 +47,41 @@ def delete_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> int:
 
     A delivery that could be submitted again leaves a tombstone, a record of its ID that keeps deduplication working.
     """
+    deliveries, events = _delete_history(tx, now, seqs)
+    payload_count, deleted_events = _delete_payloads(tx, now, events)
+    _delete_tombstones(tx, [delivery for delivery in deliveries if not delivery.needs_tombstone(deleted_events)])
+    tx.run(sql("retention_count"), (len(seqs), 0))
+    return payload_count
+
+
+def erase_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> None:
+    """Delete locked deliveries like :func:`delete_deliveries`, with their tombstones and the stacks only they use."""
+    seq_array = int_array(tx, seqs)
+    stacks = tx.rows(sql("erase_stacks_find"), (seq_array,))
+    deliveries, events = _delete_history(tx, now, seqs)
+    tx.run(sql("purge_event"), (int_array(tx, events), now))
+    _delete_tombstones(tx, deliveries)
+    if tx.dialect == "sqlite":
+        tx.run(sql("erase_newest_identity"), (max(seqs),))
+    tx.run(sql("foreign_forget"), (seq_array,))
+    tx.many(sql("erase_stack_if_unused"), sorted(stacks))
+    tx.run(sql("retention_count"), (len(seqs), now))
+
+
+def erase_events(tx: Tx, now: int, events: Collection[int]) -> int:
+    """Delete those events that have no deliveries, without leaving tombstones, and return their number."""
+    _lock_events(tx, events)
+    event_array = int_array(tx, events)
+    tx.run(sql("purge_event"), (event_array, now))
+    unused = [event_seq for event_seq, *_ in tx.rows(sql("keyless_events"), (event_array,))]
+    tx.run(sql("keyless_forget_events"), (int_array(tx, unused),))
+    if unused and tx.dialect == "sqlite":
+        tx.run(sql("erase_newest_event"), (max(unused),))
+    return len(unused)
+
+
+def _delete_history(tx: Tx, now: int, seqs: Sequence[int]) -> tuple[list[_ExpiredDelivery], set[int]]:
+    """Reduce deliveries to tombstones. Return them and their events, which are now locked."""
     seq_array = int_array(tx, seqs)
     deliveries = [_ExpiredDelivery(*row) for row in tx.rows(sql("keyless_deliveries"), (seq_array,))]
     events = {delivery.event_seq for delivery in deliveries if delivery.event_seq is not None}
@@ -54,10 +89,7 @@ def delete_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> int:
     tx.run(sql("purge_identity"), (seq_array, now))
     for statement in _DELETE_STATEMENTS:
         tx.run(sql(statement), (seq_array,))
-    payload_count, deleted_events = _delete_payloads(tx, now, events)
-    _delete_tombstones(tx, [delivery for delivery in deliveries if not delivery.needs_tombstone(deleted_events)])
-    tx.run(sql("retention_count"), (len(seqs), 0))
-    return payload_count
+    return deliveries, events
 
 
 def delete_events(tx: Tx, now: int, events: Collection[int]) -> int:

@@ -16,6 +16,7 @@ class WorkSignal(enum.Enum):
     POOLS = enum.auto()
     REPLAYS = enum.auto()
     TENANT_SCHEDULES = enum.auto()
+    ERASURES = enum.auto()
 
 
 def read_signals(ledger: Ledger) -> set[WorkSignal]:

@@ -18,4 +18,5 @@ SELECT EXISTS (SELECT 1 FROM {schema}.batch_watch WHERE awaits IN (0, 1, 2)),
          OR EXISTS (SELECT 1 FROM {schema}.redrive WHERE reserved_to > 0),
        EXISTS (SELECT 1 FROM handlers h
                WHERE (SELECT s.check_at FROM {schema}.tenant_schedule s
-                      WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1) <= $1::bigint)
+                      WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1) <= $1::bigint),
+       (SELECT min(due_at) FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL) <= $1::bigint

@@ -9,19 +9,9 @@ WHERE NOT EXISTS (SELECT 1 FROM {schema}.error_stack WHERE stack = $1::bigint AN
 ON CONFLICT (stack) DO UPDATE SET seq = excluded.seq, used_at = excluded.used_at
 
 -- name: old_stacks
--- Stacks that were last used by a cutoff, and whose known delivery has been deleted. $1 cutoff
-SELECT e.stack, e.used_at FROM {schema}.error_stack e
-WHERE e.used_at <= $1::bigint AND (SELECT s.seq FROM {schema}.delivery_state s WHERE s.seq = e.seq) IS NULL
-
--- name: old_stacks_used
--- The stacks of a range of deliveries, each with the newest of those deliveries. $1 after $2 to
-SELECT stack, max(seq) FROM {schema}.attempt
-WHERE seq > $1::bigint AND seq <= $2::bigint AND stack IS NOT NULL
-GROUP BY stack
-
--- name: stack_keep
--- Record a remaining delivery that refers to a stack. $1 digest $2 seq
-UPDATE {schema}.error_stack SET seq = $2::bigint WHERE stack = $1::bigint
+-- Stacks that were last used by a cutoff, and that no attempt refers to. $1 cutoff
+SELECT e.stack FROM {schema}.error_stack e
+WHERE e.used_at <= $1::bigint AND NOT EXISTS (SELECT 1 FROM {schema}.attempt a WHERE a.stack = e.stack)
 
 -- name: purge_stack
 -- Delete a stack, unless it has been used again. $1 digest $2 cutoff

@@ -102,6 +102,10 @@ def _alerts_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
     return _at(*(at for (at,) in rows if at > now - _ALERT_REVIEW_EXPIRY_US))
 
 
+def _erasures_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
+    return _at(*(due_at for _, due_at in tx.rows(sql("tenant_erasure_next"))))
+
+
 class DutyKind(enum.Enum):
     """Every background duty, in the order in which an idle worker runs them before it exits.
 
@@ -127,6 +131,7 @@ class DutyKind(enum.Enum):
     LIMITS = "cleaning up pauses and limits", DutyRole.RELAY
     FAILURES = "counting failures", DutyRole.RELAY
     ALERTS = "sending alerts", DutyRole.RELAY, _alerts_due
+    ERASURES = "erasing tenants", DutyRole.WORKER, _erasures_due, True
     RETENTION = "retention", DutyRole.RELAY
 
     def __init__(

@@ -1,7 +1,7 @@
 """The audit log: a hash chain of administrative actions by operators and by redrive itself.
 
 Each row's digest is the SHA-256 of the previous digest and the row's canonical JSON, so editing, removing or inserting
-a row breaks the chain. Triggers reject UPDATE and DELETE.
+a row breaks the chain. Triggers reject DELETE, and any UPDATE except the redaction of an erased tenant.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.values import MAX_NAME, check_label, check_reason
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit_tenants import attribution, infer_tenant
 from redrive.ledger.tx import Tx
 
 GENESIS: Final = bytes(32)
@@ -92,22 +93,29 @@ def append_audit(
     reason: str | None = None,
     before: str | None = None,
     after: str | None = None,
+    *,
+    tenant: str | None = None,
 ) -> bytes:
     """Append an audit entry in the caller's write transaction and return its digest.
 
     If ``actor`` is an :class:`~redrive.domain.actor.Actor`, its role and source are recorded too. ``before`` and
     ``after`` are a single word or JSON, and must not contain secrets or payloads. Raises
     :class:`~redrive.errors.InvalidInput` for an unprintable actor, action or target, or an invalid reason.
+
+    Erasing ``tenant`` redacts the entry. By default, it is inferred from the actor, the target or ``after``.
     """
     check_label(actor, "actor")
     check_label(action, "action")
     check_label(target, "target", max_length=2 * MAX_NAME)  # a kind followed by a name
     if reason is not None:
         check_reason(reason)
+    if tenant is None:
+        permitted = (actor.tenants if isinstance(actor, Actor) else None) or ()
+        tenant = attribution(permitted) if len(permitted) == 1 else infer_tenant(tx, target, after)
     tx.rows(sql("audit_lock"))
     last_rows = tx.rows(sql("audit_last"))
     previous_digest: bytes = last_rows[0][0] if last_rows else GENESIS
     role, source = (actor.role.label, actor.source) if isinstance(actor, Actor) else (None, None)
     digest = audit_digest(previous_digest, now, actor, action, target, reason, before, after, role, source)
-    tx.run(sql("audit_insert"), (now, actor, action, target, reason, before, after, digest, role, source))
+    tx.run(sql("audit_insert"), (now, actor, action, target, reason, before, after, digest, role, source, tenant))
     return digest

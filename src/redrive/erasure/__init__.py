@@ -1,0 +1,1 @@
+"""Erasure of a tenant from the ledger and the sweep archives."""

@@ -1,0 +1,35 @@
+"""The step that removes a tenant from statistics and alerts."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from redrive.erasure.state import ErasureState
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+
+def erase_monitoring(tx: Tx, now: int, erasure: ErasureState) -> bool:
+    """Delete the tenant's statistics and the cached summaries, and redact alerts, which then resolve as usual."""
+    tx.post(sql("erase_minutes"), (erasure.tenant,))
+    tx.post(sql("erase_stalls"), (json.dumps(erasure.tenant),))
+    tx.post(sql("failure_snapshot_delete"))
+    for name, stored_group, stored_notice in tx.rows(sql("erase_alerts_lock")):
+        group, latest = json.loads(stored_group), json.loads(stored_notice or "null")
+        changes = [_redact_notice(notice, erasure.tenant) for notice in (*group["alerts"].values(), latest) if notice]
+        if any(changes):
+            tx.post(sql("erase_alert_save"), (name, json.dumps(group), latest and json.dumps(latest)))
+    return False
+
+
+def _redact_notice(notice: dict[str, Any], tenant: str) -> bool:
+    """Remove a tenant's blockers from a notice, and return whether it had any."""
+    blockers = notice["blockers"]
+    notice["blockers"] = others = [blocker for blocker in blockers if blocker["tenant"] != tenant]
+    if others[:1] != blockers[:1]:  # a notice repeats the texts of its first blocker
+        first = others[0] if others else {"summary": "an incident of an erased tenant", "remedy": "none is needed"}
+        notice.update(
+            summary=first["summary"], remedy=first["remedy"], command=first.get("command") or "redrive status"
+        )
+    return len(others) < len(blockers)
