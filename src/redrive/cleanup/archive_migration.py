@@ -41,7 +41,8 @@ def _migrate_batch(db: Connection, archive: str) -> None:
     due_at = sa.func.coalesce(batch.c.due_at, batch.c.erase_at)
     db.execute(sa.update(batch).where(batch.c.id == archive).values(due_at=due_at))
     is_unmigrated = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.id.is_(None)
-    db.execute(sa.update(ARCHIVE_PART).where(*is_unmigrated).values(id=ARCHIVE_PART.c.position - new_part_id()))
+    part_id = sa.literal(new_part_id(), sa.BigInteger) - ARCHIVE_PART.c.position
+    db.execute(sa.update(ARCHIVE_PART).where(*is_unmigrated).values(id=part_id))
 
 
 def _migrate_entry(db: Connection, entry: str) -> None:

@@ -73,6 +73,8 @@ class Ddl:
         schema = self._schema_of(table.name)
         key = f"{schema}.{table.name}" if schema else table.name
         if key not in self._metadata.tables:
+            for foreign_key in table.foreign_keys:
+                self.qualified(foreign_key.column.table)
             table.to_metadata(self._metadata, schema=schema)  # type: ignore[arg-type]
         return self._metadata.tables[key]
 
