@@ -20,6 +20,7 @@ TABLES = (
     "redrive_guard",
     "redrive_hold_change",
     "redrive_hold_source",
+    "redrive_policy",
     "redrive_partition",
     "redrive_receipt",
     "redrive_sweep",

@@ -77,7 +77,8 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from _run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
-        hold_version(db, guard, "")
+        if hold_version(db, guard, "") is None:  # SQLite drops a table's triggers when a migration rebuilds it
+            yield False, f"{guard.table} has no guard, so receipts lack its hold version", "run: redrive sweep install"
     for check in (
         _longer_period_problems,
         _column_problems,

@@ -55,17 +55,6 @@ def _base_type(column_type: TypeEngine[Any]) -> TypeEngine[Any]:
     return _base_type(column_type.data_type) if isinstance(column_type, DOMAIN) else column_type
 
 
-def has_columns(db: Connection, name: str, wanted: set[str]) -> bool:
-    """Return whether a table exists with these columns, ignoring their case."""
-    schema, table = split_name(name)
-    inspector = sa.inspect(db)
-    if not inspector.has_table(table, schema):
-        return False
-    return {column_name.lower() for column_name in wanted} <= {
-        column["name"].lower() for column in inspector.get_columns(table, schema)
-    }
-
-
 def table_clause(name: str, types: Types) -> sa.TableClause:
     """Build a table clause with quoted names."""
     schema, table = split_name(name)

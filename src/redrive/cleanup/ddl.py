@@ -19,6 +19,7 @@ from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
     HOLD_SOURCE,
+    POLICY,
     check_schema_access,
     compose,
     dialect_of,
@@ -47,6 +48,8 @@ class Ddl:
         self._dialect = dialect_of(db)
         # A dialect with positional parameters would double each percent sign.
         self._compiler: Any = type(db.dialect)(paramstyle="named")  # type: ignore[call-arg]
+        # SQLAlchemy learns how to write a backslash only when it connects.
+        self._compiler._backslash_escapes = getattr(db.dialect, "_backslash_escapes", False)
         self._metadata = MetaData()
         self.schema = ""
         """The quoted schema of redrive's tables. Empty on SQLite."""
@@ -107,7 +110,7 @@ class Ddl:
             if self.exists(table):
                 for column in missing_columns(self._db, [table]):
                     yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
-            elif table in (HOLD_CHANGE, GUARD, HOLD_SOURCE):
+            elif table in (HOLD_CHANGE, GUARD, HOLD_SOURCE, POLICY):
                 yield from self.render_script(f"create_{table.name.removeprefix('redrive_')}")
             else:
                 yield self.render(CreateTable(self.qualified(table)))

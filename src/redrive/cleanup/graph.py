@@ -202,6 +202,8 @@ class Graph:
     """The tables and partitions from which rows are deleted."""
     cascades: frozenset[tuple[str, str]] = frozenset()
     """The database's foreign keys with an ON DELETE action, read before the graph was built."""
+    qualified_names: Mapping[str, str] = field(default_factory=dict)
+    """The names that statements use on PostgreSQL, so that a dropped table is not replaced by another schema's."""
 
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""
@@ -218,6 +220,7 @@ class Graph:
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
         types = self.types[name] if columns is None else {column: self.types[name][column] for column in columns}
+        name = self.qualified_names.get(name, name)
         return table_clause(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
 
     @cached_property

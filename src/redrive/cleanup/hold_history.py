@@ -26,7 +26,7 @@ ANY_SCHEMA: Final = "*."
 UNCONFIRMED: Final = "?"
 """The ``detail`` of a child that an earlier release may have had. Those releases did not record children."""
 _OPTIONS: Final = "(?:table|column|where)="
-_NEXT_SOURCE: Final = re.compile(rf" (?:holds|also \S+) (?={_OPTIONS})")
+_NEXT_SOURCE: Final = re.compile(rf" (holds|also \S+) (?={_OPTIONS})")
 _END_OF_SOURCES: Final = re.compile(
     r"$| (?:where|delete_unexpired|periods|function|anonymise|soft_delete|archive|after_delete)(?: |$)"
 )
@@ -56,9 +56,9 @@ class SourceRecord(NamedTuple):
 
 
 class HoldHistory:
-    """The records of one database. ``definitions`` are the current hold sources, which help to read descriptions."""
+    """The records of one database. ``declared`` are the current hold sources, which help to read descriptions."""
 
-    def __init__(self, catalog: SchemaCatalog, definitions: Collection[str]) -> None:
+    def __init__(self, catalog: SchemaCatalog, declared: Collection[SourceRecord]) -> None:
         db = catalog.db
         inspector = sa.inspect(db)
         is_installed = inspector.has_table(HOLD_SOURCE.name)
@@ -68,10 +68,13 @@ class HoldHistory:
         }
         """The rows of ``redrive_hold_source``, each with its ``retired_through``."""
         sweeps = _latest_sweeps(db) if inspector.has_table(SWEEP.name) else []
+        attributed = {(last_name(record.table_name), record.definition) for record in (*self.stored, *declared)}
+        definitions = {definition for _, definition in attributed}
         self.last_swept_at = {
             record: began_at
             for policy, subject, began_at, _ in sweeps
-            for record in _parse_subject(policy, subject, definitions)
+            for record, is_shared in _parse_subject(policy, subject, definitions)
+            if not (is_shared and (last_name(record.table_name), record.definition) in attributed)
         }
         """The start of the latest sweep that observed each record."""
         self.is_unrecorded = not is_installed and inspector.has_table(SWEEP.name)
@@ -105,18 +108,25 @@ def _latest_sweeps(db: Connection) -> list[tuple[str, str, int, str]]:
     return sorted(latest.values(), key=lambda sweep: sweep[2])
 
 
-def _parse_subject(policy: str, subject: str, definitions: Collection[str]) -> Iterator[SourceRecord]:
-    """Yield the hold sources in a sweep's description. See :attr:`redrive.cleanup.graph.Graph.subject`."""
+def _parse_subject(policy: str, subject: str, definitions: Collection[str]) -> Iterator[tuple[SourceRecord, bool]]:
+    """Yield the hold sources in a sweep's description, :attr:`redrive.cleanup.graph.Graph.subject`.
+
+    Each comes with whether another policy shared it by the table's last name, which may be in another schema.
+    """
     own_term, *related_terms = subject.split("; ")
-    for text in _NEXT_SOURCE.split(own_term)[1:]:
-        yield SourceRecord(policy, HOLDS, own_term.partition(" ")[0], _leading_definition(text, definitions))
+    terms = _NEXT_SOURCE.split(own_term)
+    for keyword, text in zip(terms[1::2], terms[2::2], strict=True):
+        yield (
+            SourceRecord(policy, HOLDS, own_term.partition(" ")[0], _leading_definition(text, definitions)),
+            keyword != "holds",
+        )
     for term in related_terms:
         if match := _RELATED_SOURCE.fullmatch(term.removeprefix(REFLECTED)):
             table = f"{ANY_SCHEMA}{match['table']}" if term.startswith(REFLECTED) else match["table"]
             owner = f"{ANY_SCHEMA}{match['owner']}" if match["owner"] else ""
-            yield SourceRecord(policy, HOLDS, owner or table, match["definition"])
+            yield SourceRecord(policy, HOLDS, owner or table, match["definition"]), not term.startswith(REFLECTED)
             if owner:
-                yield SourceRecord(policy, CHILD, table, match["columns"], parent=owner)
+                yield SourceRecord(policy, CHILD, table, match["columns"], parent=owner), False
 
 
 def _leading_definition(text: str, definitions: Collection[str]) -> str:

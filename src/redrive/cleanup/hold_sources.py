@@ -1,18 +1,19 @@
 """Keep legal holds in force when the policy that declared them is removed or edited.
 
-Only declared hold sources are evaluated. So a policy is refused while a source that was once declared for its rows is
-missing, until ``sweep install --forget`` retires that source.
+Sweeps evaluate only declared hold sources. So a policy is refused while a source that was once declared for its rows is
+missing, until ``sweep install --forget`` retires that source. Archives also obey the sources of removed policies.
 """
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import has_columns, split_name
+from redrive.cleanup.columns import split_name
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.hold_history import (
     ANY_SCHEMA,
@@ -28,6 +29,7 @@ from redrive.cleanup.links import lineages
 from redrive.cleanup.policy import Holds, RetentionPolicy, as_tuple, format_terms, last_name
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import default_hold_columns, hold_declarations, protecting_tables
+from redrive.cleanup.table_resolution import follow_tables, map_holds
 from redrive.cleanup.tables import HOLD_SOURCE
 from redrive.errors import ConfigError
 
@@ -65,20 +67,48 @@ def has_undeclared_holds(db: Connection, policy: RetentionPolicy) -> bool:
     return bool(_sources_of(db, policy).missing_for(policy))
 
 
+def with_recorded_holds(catalog: SchemaCatalog, policy: RetentionPolicy) -> RetentionPolicy:
+    """Return a policy whose peers include the removed policies that still have legal holds on its rows."""
+    sources = _Sources(catalog, (policy, *policy.peers))
+    peers = [
+        replace(follow_tables(catalog, without_retired_holds(catalog.db, installed.policy)), database=policy.database)
+        for name in sorted({record.policy for record in sources.missing_for(policy)})
+        for installed in catalog.policy_records.get(name, ())
+        if installed.nodes and name != policy.name
+    ]
+    return replace(policy, peers=(*policy.peers, *(peer for peer in peers if catalog.has_table(peer.table))))
+
+
+def without_retired_holds(db: Connection, policy: RetentionPolicy) -> RetentionPolicy:
+    """Return a recorded policy without the hold sources that have been retired since its installation."""
+    definitions = active_definitions(db, policy.name)
+    return map_holds(policy, lambda holds: holds if format_terms(holds) in definitions else None)
+
+
+def active_definitions(db: Connection, policy: str | None = None) -> set[str]:
+    """Return the definitions of the installed sources that are not retired, of one policy or of all."""
+    query = sa.select(HOLD_SOURCE.c.definition).where(HOLD_SOURCE.c.retired_through.is_(None))
+    return set(db.scalars(query if policy is None else query.where(HOLD_SOURCE.c.policy == policy)))
+
+
 def _sources_of(db: Connection, policy: RetentionPolicy) -> _Sources:
-    sources = _Sources(db, (policy, *policy.peers))
+    sources = _Sources(SchemaCatalog(db), (policy, *policy.peers))
     sources.add_unconfirmed_children(policy)
     return sources
 
 
 def record_hold_sources(
-    db: Connection, ddl: Ddl, policies: Sequence[RetentionPolicy], valid: Collection[str], forget: Collection[str]
+    catalog: SchemaCatalog,
+    ddl: Ddl,
+    policies: Sequence[RetentionPolicy],
+    valid: Collection[str],
+    forget: Collection[str],
 ) -> tuple[list[str], list[SourceRecord]]:
     """Return the statements that record the hold sources of the ``valid`` policies, and the records that they retire.
 
     The sources that a policy in ``forget`` once had, and that no policy declares now, are retired.
     """
-    sources = _Sources(db, [*policies, *(peer for policy in policies[:1] for peer in policy.peers)])
+    sources = _Sources(catalog, [*policies, *(peer for policy in policies[:1] for peer in policy.peers)])
     for policy in policies:
         if policy.name in valid:
             sources.add_unconfirmed_children(policy)
@@ -124,12 +154,11 @@ def _records(policy: RetentionPolicy) -> Iterator[SourceRecord]:
 class _Sources:
     """Compares a database's records with an application's policies."""
 
-    def __init__(self, db: Connection, policies: Sequence[RetentionPolicy]) -> None:
-        self._catalog = SchemaCatalog(db)
-        self._inspector = sa.inspect(db)
+    def __init__(self, catalog: SchemaCatalog, policies: Sequence[RetentionPolicy]) -> None:
+        self._catalog = catalog
         self._policies = policies
         self._declared = [record for policy in policies for record in _records(policy)]
-        self.history = HoldHistory(self._catalog, {record.definition for record in self._declared})
+        self.history = HoldHistory(self._catalog, self._declared)
         sources = [declaration.holds for policy in policies for declaration in hold_declarations(policy)]
         tables = [holds.table for holds in sources if isinstance(holds, Holds)]
         tables += [policy.periods.table for policy in policies if policy.periods]
@@ -179,10 +208,33 @@ class _Sources:
             return True
         return any(
             (current.kind, current.definition) == (record.kind, record.definition)
-            and self._names(record.table_name, current.table_name)
+            and (self._names(record.table_name, current.table_name) or self._is_renamed(record, current))
             and self._matches_same_rows(record, current)
             for current in self._declared
         )
+
+    def _is_renamed(self, record: SourceRecord, current: SourceRecord) -> bool:
+        """Return whether a policy's declaration has followed its table to a new name."""
+        former_names = (
+            last_name(table)
+            for installed in self._catalog.policy_records.get(current.policy, ())
+            if (table := installed.policy.table) != current.table_name
+        )
+        was_its_table = record.policy == current.policy or last_name(record.table_name) in former_names
+        return was_its_table and self.is_absent(record.table_name) and self._catalog.has_table(current.table_name)
+
+    def _is_in_other_schema(self, record: SourceRecord, tables: Collection[str]) -> bool:
+        """Return whether a source's table is, or was last, in a schema that has none of ``tables``."""
+        catalog = self._catalog
+        related = {name for table in tables for name in (*catalog.parts(table), *catalog.partition_of(table))}
+        schemas = {split_name(catalog.qualified_names.get(table, table))[0] for table in related}
+        locations = [
+            split_name(installed.current_names[name] or table)[0]
+            for installed in catalog.policy_records.get(record.policy, ())
+            for name, table in installed.tables.items()
+            if record.table_name in (name, ANY_SCHEMA + last_name(name))
+        ]
+        return bool(locations) and schemas.isdisjoint(locations)
 
     def _matches_same_rows(self, record: SourceRecord, current: SourceRecord) -> bool:
         """Return whether a current declaration with the same definition covers the rows that a record did."""
@@ -192,7 +244,7 @@ class _Sources:
             return current.detail == "true"
         # If a key or tenant column is gone, the policy has followed its renaming.
         columns = {name.partition(".")[0] for name in record.detail.split(", ")}
-        return not has_columns(self._catalog.db, current.table_name, columns)
+        return not self._catalog.has_columns(current.table_name, columns)
 
     def missing_for(self, policy: RetentionPolicy) -> list[SourceRecord]:
         """Return the undeclared records that protected rows which the policy removes or changes."""
@@ -208,6 +260,8 @@ class _Sources:
             if record.policy == policy.name or any(self.is_absent(ANY_SCHEMA + name) for name in referred):
                 return True
             return not referred.isdisjoint(map(last_name, tables))
+        if record.policy != policy.name and self._is_in_other_schema(record, tables):
+            return False
         # A table that no longer exists may have been renamed to any of these.
         is_absent = self.is_absent(record.table_name)
         matching = [table for table in tables if is_absent or self._names(record.table_name, table)]
@@ -222,7 +276,7 @@ class _Sources:
         if (
             any(name.lower() in columns and self._names(owner or policy.table, table) for owner, _, name in excluded)
             or self._has_foreign_key(record, table)
-            or not has_columns(catalog.db, table, columns)
+            or not catalog.has_columns(table, columns)
         ):
             return False
         if record.detail == UNCONFIRMED:
@@ -237,13 +291,13 @@ class _Sources:
         return any(_is_namesake(other, owner) or self.is_absent(owner) for other in holds for owner in owners)
 
     def is_absent(self, recorded: str) -> bool:
-        """Return whether no table has a recorded name. A view does not count, as one may replace a renamed table."""
-        schemas = {split_name(recorded)[0] if self._catalog.is_postgres else None}
-        if self._catalog.is_postgres and recorded.startswith(ANY_SCHEMA):
-            records = [*self._declared, *self.history.active()]
-            schemas = {None, *(split_name(record.table_name.removeprefix(ANY_SCHEMA))[0] for record in records)}
-        tables = (table for schema in schemas for table in self._inspector.get_table_names(schema))
-        return last_name(recorded) not in map(last_name, tables)
+        """Return whether no table has a recorded name."""
+        catalog = self._catalog
+        if catalog.is_postgres and recorded.startswith(ANY_SCHEMA):
+            return not any(
+                last_name(name) == last_name(recorded) for name in filter(catalog.has_table, catalog.qualified_names)
+            )
+        return not catalog.has_table(recorded.removeprefix(ANY_SCHEMA))
 
     def _has_foreign_key(self, record: SourceRecord, table: str) -> bool:
         """Return whether a foreign key passes holds on to ``table`` through the columns of a child record."""

@@ -19,12 +19,15 @@ from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
 from redrive.cleanup.policy import Holds, RetentionPolicy
-from redrive.cleanup.schema import guarded_tables, read_schema
+from redrive.cleanup.policy_records import PolicyRecord, blank_policy, build_record, write_records
+from redrive.cleanup.references import SchemaCatalog
+from redrive.cleanup.schema import build_graph, guarded_tables
 from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
     HOLD_SOURCE,
     PARTITION,
+    POLICY,
     RECEIPT,
     SWEEP,
     compose,
@@ -96,10 +99,11 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     """
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
+    catalog = SchemaCatalog(db)
     guards, graphs, unresolved = {}, [], set()
     for policy in policies:
         try:
-            graphs.append(read_schema(db, policy))
+            graphs.append(build_graph(catalog, policy))
             guards[policy.name] = graphs[-1].guards
         except ConfigError:
             guards[policy.name] = guarded_tables(db, policy)
@@ -114,7 +118,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
 
     has_archive = ddl.exists(ARCHIVE) or any(map(archive_tables.tables_for, policies))
     statements, publications = _plan_statements(
-        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE], required_triggers, triggers, graphs if has_archive else None
+        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE, POLICY], required_triggers, triggers, graphs if has_archive else None
     )
     foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
     kept_guards = {
@@ -122,10 +126,22 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         for name in sorted(set().union(*foreign_triggers.values()))
     }
     unguarded = sorted({trigger.table for trigger in unused_triggers})
-    source_statements, retired = record_hold_sources(db, ddl, policies, guards.keys() - unresolved, forget)
+    source_statements, retired = record_hold_sources(catalog, ddl, policies, guards.keys() - unresolved, forget)
     statements += [*source_statements, *triggers.record(trigger_users)]
+    adopted = _unrecorded_archives(catalog, set(forget) - set(guards))
+    statements += write_records(ddl, [*map(build_record, graphs), *adopted], catalog.policy_records)
     forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
+    forgotten |= {record.policy.name for record in adopted}
     return SchemaChange(statements, publications, unguarded, kept_guards, describe_sources(retired), forgotten)
+
+
+def _unrecorded_archives(catalog: SchemaCatalog, policies: set[str]) -> list[PolicyRecord]:
+    """Return records without holds for forgotten policies that have none, so that dropped tables' archives expire."""
+    names = policies - set(catalog.policy_records)
+    if not names or not archive_tables.are_installed(catalog.db):
+        return []
+    tables = sa.select(ARCHIVE.c.policy, ARCHIVE.c.swept_table).where(ARCHIVE.c.policy.in_(names)).distinct()
+    return [PolicyRecord(blank_policy(row.policy, row.swept_table)) for row in catalog.db.execute(tables)]
 
 
 def _plan_statements(
@@ -163,7 +179,7 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
-    tables = [*_REQUIRED_TABLES, HOLD_SOURCE]
+    tables = [*_REQUIRED_TABLES, HOLD_SOURCE, POLICY]
     functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
-from redrive.cleanup.columns import TEXT, Types, any_row, has_columns, is_typed, parameter, table_clause
+from redrive.cleanup.columns import TEXT, Types, any_row, is_typed, parameter, table_clause
 from redrive.cleanup.graph import Graph, Node, Protection
 from redrive.cleanup.holds import held
 from redrive.cleanup.identifiers import normalized_id_sql
@@ -111,7 +111,9 @@ def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolic
             replace(source, table=table, elsewhere=False)
             for source in sources
             if not source.elsewhere
-            or all(has_columns(db, name, columns_of(source, name)) for name, _ in _referenced_columns(source))
+            or all(
+                SchemaCatalog(db).has_columns(name, columns_of(source, name)) for name, _ in _referenced_columns(source)
+            )
             if catalog.overlap(source.table, table)
         )
 

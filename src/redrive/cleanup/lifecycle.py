@@ -22,14 +22,18 @@ _log = logging.getLogger("redrive.cleanup")
 class Lifecycle:
     """The databases of ``policies``, or only ``database`` (a URL or ``env:NAME``) if it is set.
 
-    Without any policy, removal applies to the ledger's database.
+    ``also`` adds the databases of removed policies. Without any database, removal applies to the ledger's database.
     """
 
     def __init__(
-        self, targets: SweptDatabases, policies: Iterable[RetentionPolicy], database: str | None = None
+        self,
+        targets: SweptDatabases,
+        policies: Iterable[RetentionPolicy],
+        database: str | None = None,
+        also: Iterable[SweptDatabase] = (),
     ) -> None:
         """Group the cleanup policies by database. ``database``, a URL or ``env:NAME``, selects only that database."""
-        self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {}
+        self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {target: [] for target in also}
         for policy in policies:
             self._databases.setdefault(targets.for_policy(policy), []).append(policy)
         self._targets = targets
@@ -38,9 +42,14 @@ class Lifecycle:
             target = self._default_target()
             self._databases = {target: self._databases.get(target, [])}
 
-    def install(self, forget: Collection[str], *, allow_published: bool) -> list[str]:
-        """Install in each database in its own transaction, and return the names of their policies."""
+    def install(
+        self, forget: Collection[str], audit: Callable[[Sequence[str]], object], *, allow_published: bool
+    ) -> list[str]:
+        """Install in each database in its own transaction, and return the names of their policies.
 
+        ``audit`` receives the hold sources that are about to be retired. It runs outside the transaction, because the
+        ledger may be the same SQLite file.
+        """
         changes: dict[SweptDatabase, SchemaChange] = {}
 
         def install(target: SweptDatabase, policies: Sequence[RetentionPolicy], db: Connection) -> None:
@@ -49,6 +58,11 @@ class Lifecycle:
             _apply(db, changes[target], allow_published=allow_published)
 
         for target, policies in self._selected_targets(or_default=bool(forget)):
+            if forget:
+                with target.read_transaction() as db:
+                    retired = installation.plan_install(db, policies, forget).retired
+                if retired:
+                    audit(retired)
             target.alter_schema(partial(install, target, policies))
             change = changes[target]
             for source in change.retired:

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from redrive.cleanup.columns import has_columns
 from redrive.cleanup.graph import Node, OwnerStep, TableLink
 from redrive.cleanup.links import declared_path, lineages
 from redrive.cleanup.policy import RetentionPolicy, as_tuple
@@ -141,7 +140,7 @@ class Ownership:
         for policy, lineage in self._declared_lineages:
             if catalog.overlap(lineage[-1].table, table) and (
                 policy.database == self._policy.database
-                or all(has_columns(catalog.db, child.table, set(as_tuple(child.column))) for child in lineage)
+                or all(catalog.has_columns(child.table, set(as_tuple(child.column))) for child in lineage)
             ):
                 yield replace(declared_path(catalog, policy, lineage)[-1], table=table)
 

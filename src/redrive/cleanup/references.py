@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
@@ -17,6 +17,7 @@ from sqlalchemy.types import NullType, TypeEngine
 from redrive._compat import lazy_names
 from redrive.cleanup.columns import TEXT, Types, expression, quote_table, read_column_types, split_name, table_clause
 from redrive.cleanup.policy import last_name
+from redrive.cleanup.policy_records import PolicyRecord, read_records
 from redrive.cleanup.tables import dialect_of, statement
 from redrive.process.shared_objects import create_dicts
 
@@ -67,13 +68,57 @@ class SchemaCatalog:
             self._child_tables.setdefault(_unquoted(parent), []).append(_unquoted(child))
         self._partitioned = {_unquoted(parent) for _, parent, partitioned in inheritance if partitioned}
 
+    # Installed policies
+
+    @cached_property
+    def policy_records(self) -> dict[str, list[PolicyRecord]]:
+        """The records of this installation, by policy name."""
+        return read_records(self.db)
+
+    @cached_property
+    def all_policy_records(self) -> dict[str, list[PolicyRecord]]:
+        """The records of every installation in a PostgreSQL database, by policy name."""
+        return read_records(self.db, all_installations=True)
+
     # Tables
+
+    @cached_property
+    def search_path(self) -> Sequence[sa.Row[Any]]:
+        """The schemas in PostgreSQL's search path, including missing ones."""
+        return self.db.execute(statement("search_path_schemas")).all()
+
+    @cached_property
+    def _relations(self) -> dict[str, sa.Row[Any]]:
+        """PostgreSQL's tables and views, by each name that resolves to them."""
+        relations = self.db.execute(statement("relations")).all() if self.is_postgres else []
+        visible = {relation.name: relation for relation in relations if relation.is_visible}
+        return visible | {f"{relation.schema}.{relation.name}": relation for relation in relations}
+
+    @cached_property
+    def qualified_names(self) -> dict[str, str]:
+        """The qualified form of each table name. Empty on SQLite."""
+        return {name: f"{relation.schema}.{relation.name}" for name, relation in self._relations.items()}
+
+    def has_table(self, table: str) -> bool:
+        """Return whether a table exists. A view does not count, as one may replace a renamed table."""
+        if self.is_postgres:
+            return table in self._relations and not self._relations[table].is_view
+        return self.canonical_name(table) in self._inspector.get_table_names()
+
+    def has_columns(self, table: str, columns: Iterable[str]) -> bool:
+        """Return whether a table or view exists with these columns, ignoring their case."""
+        schema, name = split_name(table)
+        if not self._inspector.has_table(name, schema):
+            return False
+        actual_names = {column["name"].lower() for column in self._inspector.get_columns(name, schema)}
+        return actual_names.issuperset(map(str.lower, columns))
 
     def canonical_name(self, table: str) -> str:
         """Return a table's name as the database spells it, so that different spellings compare equal."""
         if table not in self._names:
             if self.is_postgres:
-                name = _unquoted(self.db.execute(statement("known_as"), {"name": quote_table(table)}).scalar_one())
+                relation = self._relations.get(table)
+                name = relation.name if relation and relation.is_visible else table
             else:
                 name = _match_case(split_name(table)[1], self._inspector.get_table_names())
             self._names[table] = name
@@ -133,6 +178,8 @@ class SchemaCatalog:
 
     def is_view_of(self, view: str, table: str) -> bool:
         """Return whether ``view`` is a view whose definition mentions the table, directly or through other views."""
+        if self.has_table(view):
+            return False
         schema, name = split_name(view)
         views = {view_name.lower(): view_name for view_name in self._inspector.get_view_names(schema)}
         words = {name.lower()} & set(views)
@@ -209,7 +256,6 @@ class SchemaCatalog:
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
             _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
             parent = _unquoted(parents[0]) if self.is_postgres else self.canonical_name(parents[0])
-            self._names.setdefault(parent, parent)  # looking the name up would need USAGE on its schema
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
                 keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
         return keys

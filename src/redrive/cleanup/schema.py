@@ -10,12 +10,12 @@ from sqlalchemy import Connection
 
 from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
-from redrive.cleanup.columns import has_columns
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, Reference, Retention, TableLink, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
 from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
 from redrive.cleanup.references import ForeignKey, SchemaCatalog, read_cascades
+from redrive.cleanup.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
 from redrive.errors import ConfigError
 
 MAX_NODES: Final = 500
@@ -24,9 +24,14 @@ MAX_NODES: Final = 500
 
 def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
-    identifiers.ensure_registered(db)
     cascades = read_cascades(db)
-    return replace(_Builder(SchemaCatalog(db), policy).build(), cascades=cascades)
+    return replace(build_graph(SchemaCatalog(db), policy), cascades=cascades)
+
+
+def build_graph(catalog: SchemaCatalog, policy: RetentionPolicy) -> Graph:
+    """Build a policy's graph from a catalog that policies can share. To delete rows, use :func:`read_schema`."""
+    identifiers.ensure_registered(catalog.db)
+    return replace(_Builder(catalog, policy).build(), qualified_names=catalog.qualified_names)
 
 
 def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
@@ -38,6 +43,11 @@ def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
     try:
         return read_schema(db, policy).guards
     except ConfigError:
+        catalog = SchemaCatalog(db)
+        if displaced_tables(catalog, policy) or (
+            policy.name in catalog.policy_records and not catalog.has_table(policy.table)
+        ):
+            return []  # its schema may have been dropped
         return [declaration.holds for declaration in hold_declarations(policy) if isinstance(declaration.holds, Holds)]
 
 
@@ -66,12 +76,14 @@ def hold_declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) 
 
 class _Builder:
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
+        check_resolved_tables(catalog, policy)
         validation.check_action(catalog, policy)
         validation.check_expiry(catalog, policy.table, policy)
         self._catalog = catalog
         self._policy = policy
         self._tenant = tenant_path(catalog, policy)
-        self._peers = [peer for peer in policy.peers if self._policy_applies(peer)]
+        peers = (resolve_peer(catalog, policy, peer) for peer in policy.peers)
+        self._peers = [peer for peer in peers if self._policy_applies(peer)]
         """The application's other policies for this database, which protect any of their rows that this one reaches."""
         self._holds = [
             declaration
@@ -134,7 +146,7 @@ class _Builder:
         """Return whether another policy applies here: it names this database, or its table and columns exist in it."""
         tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
         columns = {*peer.key_columns, *tenant, *peer.age_columns}
-        return peer.database == self._policy.database or has_columns(self._catalog.db, peer.table, columns)
+        return peer.database == self._policy.database or self._catalog.has_columns(peer.table, columns)
 
     def _hold_applies(self, declaration: _Declaration) -> bool:
         """Return whether a legal hold applies here: its policy names this database, or its columns exist in it."""
@@ -145,9 +157,7 @@ class _Builder:
             columns = (*as_tuple(holds.object), *filter(None, (holds.tenant, holds.released, holds.active)))
             required_columns = [(declaration.table, as_tuple(holds.names)), (holds.table, columns)]
         same_database = declaration.policy.database == self._policy.database
-        return same_database or all(
-            has_columns(self._catalog.db, table, set(names)) for table, names in required_columns
-        )
+        return same_database or all(self._catalog.has_columns(table, set(names)) for table, names in required_columns)
 
     # The tree
 

@@ -14,6 +14,7 @@ from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
 from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, listing, report
 from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
+from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
 from redrive.cleanup.check import PolicyFinding, check_policy
 from redrive.cleanup.cleaner import Cleaner
@@ -23,6 +24,7 @@ from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.hold_sources import has_undeclared_holds
 from redrive.cleanup.impact import Impact, short_period
+from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy, last_name
@@ -67,6 +69,7 @@ class Sweeps:
         self._policies = policies
         self._targets = targets
         self._ledger = ledger
+        self._known = KnownPolicies(policies, targets, ledger)
         self._queue = queue
         self._delivery_state = standing
         self._period = period
@@ -85,14 +88,7 @@ class Sweeps:
         if name == OWN_RETENTION:
             return ledger_retention.policy(self._ledger())
         if name not in self._policies:
-            defined_names = ", ".join(sorted(self._policies))
-            raise NotFound(
-                f"there is no retention policy {name!r}",
-                param="policy",
-                hint=f"defined policies: {defined_names}"
-                if defined_names
-                else "add a table [cleanup.NAME] to redrive.toml",
-            )
+            raise unknown_policy(name, self._policies)
         return self._policies[name]
 
     def _cleanup_policy(self, name: str) -> RetentionPolicy:
@@ -134,17 +130,28 @@ class Sweeps:
         Args:
             database: Install only in this database, a URL or ``env:NAME``. By default, in every policy's database.
             forget: Names of deleted or edited policies. Their hold sources that no policy declares any more stop
-                protecting rows, and their unused triggers are removed. Each such source is logged.
+                protecting rows, and their unused triggers are removed. Each such source is audited.
             allow_published: Install even if a publication includes redrive's tables.
-            actor: The caller's name.
+            actor: Recorded in the audit log.
         """
-        return self._lifecycle(database).install(forget, allow_published=allow_published)
+
+        def audit(sources: Sequence[str]) -> None:
+            details = json.dumps({"policies": sorted(forget), "sources": sources})
+            self._ledger().transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "retention.holds_retired", "cleanup", None, None, details)
+            )
+
+        names = self._lifecycle(database, forget).install(forget, audit, allow_published=allow_published)
+        with suppress(RedriveError):  # the installing role may have no ledger; sweeps and workers also do this
+            self._known.remember(filter(tables_for, map(self.policy, names)))
+            self._known.forget(forget, database)
+        return names
 
     @operation(Role.ADMIN, "install cleanup policies")
     @translate_errors()
     def install_sql(self, *, database: str | None = None, forget: Sequence[str] = (), actor: str = "library") -> str:
         """Return the SQL that :meth:`install` would run, which is empty if the installation is up to date."""
-        return self._lifecycle(database).install_sql(forget)
+        return self._lifecycle(database, forget).install_sql(forget)
 
     @operation(Role.ADMIN, "uninstall cleanup policies")
     @translate_errors()
@@ -178,8 +185,12 @@ class Sweeps:
         """Return the SQL that :meth:`uninstall` would run, after the same checks."""
         return self._lifecycle(database).uninstall_sql(force=force)
 
-    def _lifecycle(self, database: str | None) -> Lifecycle:
-        return Lifecycle(self._targets, self._policies.values(), database)
+    def _lifecycle(self, database: str | None, forget: Sequence[str] = ()) -> Lifecycle:
+        former_databases = []
+        for name in set(forget) - set(self._policies):
+            with suppress(RedriveError):  # unknown, or its database is gone
+                former_databases.append(self._targets.for_policy(self._known.policy(name)))
+        return Lifecycle(self._targets, self._policies.values(), database, former_databases)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
     @translate_errors()
@@ -254,6 +265,7 @@ class Sweeps:
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
         self._require_ready(cleanup_policy)
+        self._known.remember(filter(tables_for, [cleanup_policy]))
         sweep, stop_reason = sweep_id(policy, due_at), self._confirmation_reason(cleanup_policy, due_at)
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
@@ -308,7 +320,7 @@ class Sweeps:
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
-        _, target = self._policy_and_target(sweep)
+        target = self._target_of(sweep)
         cancel_sweep(target, sweep, reason, actor, self._now)
         self._audit("sweep.cancelled", sweep, reason, actor)
         return self.show(sweep)
@@ -424,7 +436,8 @@ class Sweeps:
         self, sweep: str, tenant: str | None, actor: str
     ) -> tuple[RetentionPolicy, SweptDatabase, frozenset[str] | None]:
         """Return an archived sweep's policy and database, and the tenants that a call covers. None means all."""
-        tenants, (policy, target) = lookup.resolve_tenants(actor, tenant), self._policy_and_target(sweep)
+        tenants, target = lookup.resolve_tenants(actor, tenant), self._target_of(sweep)
+        policy = self._known.policy(sweep.partition(":")[0])
         with target.read_transaction() as db:
             check_installed(db)
             load_sweep(db, sweep)
@@ -461,7 +474,7 @@ class Sweeps:
         """Return a sweep's current state. Raises :class:`NotFound`."""
         if ledger_retention.is_retention_run(sweep):
             return ledger_retention.get_run(self._ledger(), sweep)
-        _, target = self._policy_and_target(sweep)
+        target = self._target_of(sweep)
         with target.read_transaction() as db:
             check_installed(db)
             return listing.build_status(db, load_sweep(db, sweep), self._delivery_state)
@@ -504,7 +517,7 @@ class Sweeps:
         """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
         if ledger_retention.is_retention_run(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None
-        _, target = self._policy_and_target(one.id)
+        target = self._target_of(one.id)
         with target.read_transaction() as db:
             return report.describe_failed_partition(db, one.id, self._delivery_state)
 
@@ -514,7 +527,7 @@ class Sweeps:
         """Count a sweep's receipts. Ledger purges have none."""
         if ledger_retention.is_retention_run(sweep):
             return 0
-        _, target = self._policy_and_target(sweep)
+        target = self._target_of(sweep)
         with target.read_transaction() as db:
             return report.count_receipts(db, sweep)
 
@@ -522,7 +535,7 @@ class Sweeps:
     @translate_errors()
     def verify(self, sweep: str, *, actor: str = "library") -> ReceiptVerification:
         """Verify the chain and totals of a sweep's receipts."""
-        _, target = self._policy_and_target(sweep)
+        target = self._target_of(sweep)
         with target.read_transaction(snapshot=True) as db:
             check_installed(db)
             return report.verify_receipts(db, sweep)
@@ -541,6 +554,12 @@ class Sweeps:
         self._ledger().transact_sync(
             lambda tx, now: append_audit(tx, now, actor, action, f"sweep {sweep}", reason, None, after)
         )
+
+    def _target_of(self, sweep: str) -> SweptDatabase:
+        """Return the database of a sweep, whose policy may have been removed."""
+        if ledger_retention.is_retention_run(sweep):
+            self._cleanup_policy(OWN_RETENTION)  # raises an error
+        return self._known.database_of(sweep)
 
     def _policy_and_target(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
         policy = self._cleanup_policy(sweep.partition(":")[0])

@@ -141,6 +141,13 @@ HOLD_SOURCE: Final = Table(
 )
 """The legal hold sources that policies have declared. See :class:`redrive.cleanup.hold_history.SourceRecord`."""
 
+POLICY: Final = Table(
+    "redrive_policy",
+    MetaData(),  # installations of earlier releases lack this table
+    *(_required_column(name, Text) for name in ("policy", "table_name", "definition", "relations")),
+)
+"""The installed policies and their resolved tables. See :mod:`redrive.cleanup.policy_records`."""
+
 
 @cache
 def sql_text(name: str, dialect: Dialect = "postgres") -> str:

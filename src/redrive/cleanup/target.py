@@ -238,7 +238,7 @@ class SweptDatabases:
     """The databases of an application's policies. ``ledger`` returns the ledger's URL, which is the default."""
 
     def __init__(self, ledger: Callable[[], str], environ: Mapping[str, str] = os.environ) -> None:
-        self._ledger = ledger
+        self.ledger_url = ledger
         self._environ = environ
         self._targets_by_url: dict[str, SweptDatabase] = {}
         self._open_lock = threading.Lock()
@@ -255,7 +255,7 @@ class SweptDatabases:
                 except ConfigError as exc:
                     message = f"cleanup.{policy.name}: database: {exc.message}"
                     raise ConfigError(message, param="database", hint=exc.hint) from None
-                self._targets_by_url[url] = SweptDatabase(url, self._ledger())
+                self._targets_by_url[url] = SweptDatabase(url, self.ledger_url())
             return self._targets_by_url[url]
 
     def close(self) -> None:
@@ -268,7 +268,7 @@ class SweptDatabases:
     def _url(self, policy: RetentionPolicy) -> str:
         database = policy.database
         if database is None:
-            return self._ledger()
+            return self.ledger_url()
         if not database.startswith("env:"):
             return database
         name = database.removeprefix("env:")

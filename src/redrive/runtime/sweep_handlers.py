@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cleanup.admission import HANDLER, SweepPartition
 from redrive.cleanup.cleaner import UnknownPolicy, defer_to_other_worker
+from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.outbox_relay import JobQueue
 from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
@@ -60,6 +61,7 @@ class CleanupPolicies:
         self._has_sweep_handler = False
         self._targets = SweptDatabases(lambda: app.place)
         """The databases that the policies delete from. The default is the ledger's own."""
+        self.known = KnownPolicies(self._policies, self._targets, lambda: app.ledger)
         self.sweeps = Sweeps(
             self._policies,
             self._targets,

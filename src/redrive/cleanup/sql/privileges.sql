@@ -24,7 +24,7 @@ WHERE relname = :table AND NOT granted AND coalesce(
 
 -- name: search_path (postgres)
 -- A fragment: the schemas in the search_path setting. Unlike current_schemas, it includes those without USAGE.
-SELECT replace(btrim(entry, ' "'), '$user', current_user)
+SELECT replace(btrim(CASE WHEN strpos(entry, '"') > 0 THEN entry ELSE lower(entry) END, ' "'), '$user', current_user)
 FROM unnest(string_to_array(current_setting('search_path'), ',')) AS entry
 
 -- name: denied_schema (postgres)

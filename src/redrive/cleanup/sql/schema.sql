@@ -29,9 +29,6 @@ FROM sqlite_master AS one, pragma_foreign_key_list(one.name) AS found
 WHERE one.type = 'table'
 ORDER BY one.name, found.id, found.seq
 
--- name: known_as (postgres)
-SELECT coalesce(CAST(to_regclass(:name) AS text), :name)
-
 -- name: loose_columns (postgres)
 -- The table's columns with a nondeterministic collation, under which different strings can be equal.
 SELECT attname FROM pg_attribute JOIN pg_collation ON pg_collation.oid = attcollation

@@ -35,6 +35,10 @@ FROM (SELECT started_at, seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT
 -- When a maintenance job last ran. $1 job
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
+-- name: maintenance_jobs
+-- $1 pattern
+SELECT job FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job
+
 -- name: maintenance_turn
 -- Claim the next run of a maintenance job, unless another worker ran it recently. $1 job $2 now $3 last-run cutoff
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)

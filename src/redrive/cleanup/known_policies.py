@@ -1,0 +1,130 @@
+"""Find the database and the definition of a policy, also after it was removed from the configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import AbstractContextManager, suppress
+from dataclasses import replace
+
+import sqlalchemy as sa
+
+from redrive.cleanup.archive_tables import ARCHIVE, OUTBOX, are_installed
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.policy_records import blank_policy
+from redrive.cleanup.references import SchemaCatalog
+from redrive.cleanup.tables import SWEEP
+from redrive.cleanup.target import SweptDatabase, SweptDatabases, translate_errors
+from redrive.domain.hints import without_credentials
+from redrive.errors import NotFound, RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.swept_databases import read_locations, update_locations
+
+
+class KnownPolicies:
+    """An application's configured policies, and the removed ones whose database its ledger remembers. Methods block."""
+
+    def __init__(
+        self, policies: Mapping[str, RetentionPolicy], targets: SweptDatabases, ledger: Callable[[], Ledger]
+    ) -> None:
+        self.configured, self.targets, self._ledger = policies, targets, ledger
+
+    def remember(self, policies: Iterable[RetentionPolicy]) -> None:
+        """Store the policies' databases on the ledger, without credentials."""
+        update_locations(self._ledger(), {policy.name: _location(policy.database) for policy in policies})
+
+    def forget(self, names: Collection[str], database: str | None) -> None:
+        """Stop looking for removed policies, except for those with archives or jobs in a reachable database."""
+        locations: dict[str, str | None] = {}
+        removed_names = set(names) - set(self.configured)
+        for name in removed_names:
+            for policy in [*([blank_policy(name, database=database)] if database else []), *self._search_order(name)]:
+                with suppress(RedriveError), translate_errors(), self._read(policy) as db:
+                    has_archive = sa.exists().where(ARCHIVE.c.policy == name, ARCHIVE.c.records > 0)
+                    has_jobs = sa.exists().where(OUTBOX.c.policy == name)
+                    if are_installed(db) and db.scalar(sa.select(has_archive | has_jobs)):
+                        locations.setdefault(name, _location(policy.database))
+        update_locations(self._ledger(), locations, removed_names)
+
+    def removed(self) -> dict[str, RetentionPolicy]:
+        """Return a blank policy with the database of each removed one. A configured URL supplies its password."""
+        settings = (self.targets.ledger_url(), *(policy.database for policy in self.configured.values()))
+        by_location = {_location(database): database for database in settings}
+        return {
+            name: blank_policy(name, database=by_location.get(location, location))
+            for name, location in read_locations(self._ledger()).items()
+            if name not in self.configured
+        }
+
+    def databases(self) -> tuple[list[SweptDatabase], list[str]]:
+        """Return every reachable database in which sweeps are installed, and a message for each unreachable one."""
+        targets, errors = self.connect()
+        return targets, list(errors.values())
+
+    def connect(self) -> tuple[list[SweptDatabase], dict[str, str]]:
+        """Return the result of :meth:`databases`, with the messages by policy name."""
+        targets, errors = {}, {}
+        policies = (blank_policy(""), *self.removed().values(), *self.configured.values())
+        for policy in {policy.database: policy for policy in policies}.values():
+            try:
+                with translate_errors(), self._read(policy) as db:
+                    targets[self.targets.for_policy(policy)] = sa.inspect(db).has_table(SWEEP.name)
+            except RedriveError as exc:
+                if policy.name:  # otherwise no policy is known to have used the ledger's database
+                    errors[policy.name] = f"cannot reach the database of policy {policy.name}: {exc.message}"
+        return [target for target, is_installed in targets.items() if is_installed], errors
+
+    def database_of(self, sweep: str) -> SweptDatabase:
+        """Return the database of a sweep, given its ID or its policy's name. Raises :class:`NotFound`."""
+        return self.targets.for_policy(self._locate(sweep.partition(":")[0]))
+
+    def policy(self, name: str) -> RetentionPolicy:
+        """Return a configured policy, or a disabled one in place of a removed policy. Raises :class:`NotFound`."""
+        policy = self._locate(name)
+        if name in self.configured:
+            return policy
+        with translate_errors(), self._read(policy) as db:
+            catalog = SchemaCatalog(db)
+            latest = sa.select(SWEEP.c.subject).where(SWEEP.c.policy == name).order_by(SWEEP.c.began_at.desc())
+            subject = db.scalar(latest.limit(1)) if catalog.has_table(SWEEP.name) else None
+            recorded = max(
+                (record.policy for record in catalog.policy_records.get(name, ())),
+                key=lambda candidate: catalog.has_table(candidate.table),
+                default=blank_policy(name, (subject or "").partition(" ")[0]),
+            )
+        return replace(recorded, database=policy.database, peers=self.peers())
+
+    def peers(self) -> tuple[RetentionPolicy, ...]:
+        """Return the configured policies, for use as the ``peers`` of a removed one."""
+        return tuple(replace(policy, peers=()) for policy in self.configured.values())
+
+    def _locate(self, name: str) -> RetentionPolicy:
+        """Return a policy with the database of the named one. Earlier releases did not store that on the ledger."""
+        if policy := self.configured.get(name) or self.removed().get(name):
+            return policy
+        has_swept = sa.select(sa.exists().where(SWEEP.c.policy == name))
+        for policy in self._search_order(name):
+            with suppress(RedriveError), translate_errors(), self._read(policy) as db:
+                if sa.inspect(db).has_table(SWEEP.name) and db.scalar(has_swept):
+                    return policy
+        raise unknown_policy(name, self.configured)
+
+    def _search_order(self, name: str) -> list[RetentionPolicy]:
+        """Return a blank policy for each database in which a removed policy may have swept."""
+        policies = (self.removed().get(name), *self.configured.values(), blank_policy(name))
+        settings = dict.fromkeys(policy.database for policy in policies if policy)
+        return [blank_policy(name, database=database) for database in settings]
+
+    def _read(self, policy: RetentionPolicy) -> AbstractContextManager[sa.Connection]:
+        return self.targets.for_policy(policy).read_transaction()
+
+
+def unknown_policy(name: str, defined: Collection[str]) -> NotFound:
+    """Return the error for a policy name that is not among the ``defined`` ones."""
+    names = ", ".join(sorted(defined))
+    hint = f"defined policies: {names}" if names else "add a table [cleanup.NAME] to redrive.toml"
+    return NotFound(f"there is no retention policy {name!r}", param="policy", hint=hint)
+
+
+def _location(database: str | None) -> str | None:
+    """Return a ``database`` setting without credentials. It is empty if they cannot be separated from the URL."""
+    return database if database is None or database.startswith("env:") else without_credentials(database) or ""
