@@ -302,10 +302,13 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         return History(self.ledger)
 
     def diagnose(self) -> Diagnosis:
-        """Search the ledger for endless retry loops, as ``redrive doctor`` does."""
-        from redrive.doctor.ledger import examine_ledger
+        """Search for endless retry loops and for sweep archives that will not be erased, as ``redrive doctor`` does."""
+        from redrive.cleanup.stranded_archives import find_stranded_archives
+        from redrive.doctor.ledger import examine_ledger, with_stranded_archives
 
-        return examine_ledger(self.ledger)
+        findings = find_stranded_archives(self.cleanup_policies.known)
+        problems = ((finding.policy, finding.what, finding.hint or "") for finding in findings if finding.stops)
+        return with_stranded_archives(examine_ledger(self.ledger), problems)
 
     def metrics(self) -> str:
         """Return metrics for all workers in the Prometheus text format. Blocks while querying the ledger.

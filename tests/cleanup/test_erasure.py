@@ -280,13 +280,14 @@ def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: S
 
 @pytest.mark.slow
 @pytest.mark.full_except("postgres")
-def test_policy_check_reports_archives_left_under_a_policys_old_name(swept: Swept) -> None:
+def test_archive_expires_after_its_policy_is_renamed(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     with swept.app(notes=ARCHIVED) as app:
-        run_sweep(app)
-        usual = len(app.sweeps.check())
+        sweep = run_sweep(app)
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
+    end_undo_period(swept)
     with swept.app(memos=ARCHIVED) as app:
-        findings = app.sweeps.check()
-    assert len(findings) == usual + 1
-    assert "[cleanup.notes]" in findings[-1].hint
+        app.sweeps.install(forget=["notes"])
+        upkeep(app)
+        assert archived_rows(app, sweep) == {("note", 1)}

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive import resolve_jobs, row_key_of
-from redrive.cleanup.archive_tables import ARCHIVE, are_installed, tables_for
+from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.check import PolicyFinding
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
@@ -32,25 +31,6 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     return [
         PolicyFinding(policy.name, *problem)
         for problem in find_missing_privileges(db, _required_privileges(graph, jobs))
-    ]
-
-
-def find_abandoned_archives(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
-    """Return a note for each removed or renamed policy whose archives of this policy's database are never erased."""
-    if not are_installed(db) or any(
-        find_missing_privileges(db, [RequiredPrivilege(ARCHIVE.name, "SELECT", "read archives")])
-    ):
-        return []
-    configured = [policy.name, *(peer.name for peer in policy.peers)]
-    remaining = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).group_by(ARCHIVE.c.policy)
-    return [
-        PolicyFinding(
-            policy.name,
-            False,
-            f"{records:,} archived records of {name} are not erased, because that policy is not configured here",
-            f"add [cleanup.{name}] again with enabled = false, until redrive show reports that they are erased",
-        )
-        for name, records in db.execute(remaining.where(ARCHIVE.c.records > 0, ARCHIVE.c.policy.not_in(configured)))
     ]
 
 

@@ -98,7 +98,7 @@ class ArchiveDdl:
         for graph in graphs:
             links = [*graph.owner_links, *graph.nullified]
             for node in graph.nodes:
-                links += [*node.path, *(reference.link for reference in node.references)]
+                links += [*node.path, *node.incoming, *(reference.link for reference in node.references)]
             yield from (link.columns for link in links if link.table in tables)
             yield from (link.referred for link in links if link.parent in tables)
 

@@ -6,7 +6,7 @@ Related rows can be in different archives, because each table may have its own p
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -53,8 +53,8 @@ class RowLocation(NamedTuple):
 class ArchiveIndex:
     """Searches the archived rows of one database by key. It caches the description of each table."""
 
-    def __init__(self) -> None:
-        self._tables: dict[str, ArchivedTable | None] = {}
+    def __init__(self, tables: Mapping[str, ArchivedTable] | None = None) -> None:
+        self._tables: dict[str, ArchivedTable | None] = dict(tables or {})
 
     def find(
         self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Row]

@@ -7,6 +7,7 @@ names begin with a digit so that SQLAlchemy never mistakes one for a column's ne
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup import holds
+from redrive.cleanup.archived_references import blocking_links, has_archived_referrer
 from redrive.cleanup.columns import (
     TEXT,
     any_row,
@@ -27,7 +29,7 @@ from redrive.cleanup.columns import (
 from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
 from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
-from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, RowHold, Tenants, last_name
+from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, Holds, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, is_at_or_after, is_before, is_not_true
 from redrive.process.shared_objects import create_dicts
 
@@ -86,6 +88,30 @@ class Conditions:
                 self.held.append(test)
             else:
                 self.blocked.append((reference.link.table, test))
+        for link in blocking_links(self._graph, node):
+            if archive := self._graph.archives.get(link.table):
+                test = has_archived_referrer(self._graph, archive, link, row)
+                self.blocked.append((f"archived {link.table}", self._any_descendant(node, row, test)))
+
+    def archived_row_tests(self, node: Node, row: FromClause, unknown_columns: set[str]) -> Iterator[Test]:
+        """Yield the SQL conditions under which an archived row of ``node`` is held, directly or through a live owner.
+
+        If holds identify rows by one of the ``unknown_columns``, each open hold of the tenant protects the row.
+        """
+        sources: list[tuple[Protection, Test]] = [(protection, sa.true()) for protection in node.protections]
+        for protection, link in node.parent_key_protections():
+            is_set = (row.c[name].is_not(None) for name in protection.names if name not in unknown_columns)
+            sources.append((protection, and_(evaluate_on_row(link.where, row), *is_set)))
+        for protection, applies in sources:
+            source = protection.holds
+            if isinstance(source, Holds) and unknown_columns.intersection(protection.names):
+                source = replace(source, object=None)
+            # The sweep has already compared the row's tenant with the batch's.
+            for test in self._held(node, replace(protection, holds=source, same_tenant=None), row):
+                yield and_(applies, test)
+        for owner in node.owners:
+            for protection in owner.protections:
+                yield any_owner(self._graph, row, owner.path, partial(self.is_held, owner, protection))
 
     def _held(self, node: Node | Owner, protection: Protection, row: FromClause) -> list[Test]:
         """Return the SQL conditions under which one legal hold source protects a row. Any one is sufficient."""

@@ -1,75 +1,164 @@
-"""Erase archived records when their undo period ends, unless a legal hold has been placed on them since.
+"""Erase archived records, unless a legal hold protects them or another archived record refers to them.
 
 As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup import outbox
-from redrive.cleanup.archive_format import (
-    records_in,
-    use_exact_text,
-)
-from redrive.cleanup.archive_holds import ArchiveHolds
-from redrive.cleanup.archive_index import ArchiveIndex
-from redrive.cleanup.archive_store import StoredBatch
+from redrive.cleanup.archive_format import Part, RecordKey, use_exact_text
+from redrive.cleanup.archive_graphs import ArchiveGraph, resolve_archive
+from redrive.cleanup.archive_store import StoredBatch, paginate_rows, read_entries, read_rows
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.claims import claim, next_due
-from redrive.cleanup.guard import hold_version, share_guard
+from redrive.cleanup.expiring_batch import ExpiringBatch
+from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
-from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import own_time
-from redrive.cleanup.target import SweptDatabase
+from redrive.cleanup.target import SCHEMA_CACHE_TTL_S, SweptDatabase
 from redrive.domain.units import HOUR
 
 RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
+_Vertex = TypeVar("_Vertex")
+_log = logging.getLogger("redrive.cleanup")
 
 
-def erase_next(target: SweptDatabase, policy: RetentionPolicy, index: ArchiveIndex) -> bool:
-    """Erase the unheld records of one expired batch. Returns whether there was such a batch.
+class ErasedRecords(NamedTuple):
+    """The outcome for the selected records of one batch."""
 
-    Raises :class:`ConfigError` and erases nothing if the policy's holds cannot be evaluated.
+    erased: set[RecordKey]
+    held: set[RecordKey]
+    needed: set[RecordKey]
+    """The records that stay because another archived record refers to them."""
+    withheld_jobs: int = 0
+    """The number of ``after_delete`` jobs that were dropped because their row's key was reused."""
+
+
+class Eraser:
+    """Erases archives in one database, for one thread.
+
+    Methods raise :class:`ConfigError` or a database error if legal holds cannot be evaluated.
     """
-    with target.read_transaction() as db:
-        if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
+
+    def __init__(self, known: KnownPolicies, target: SweptDatabase) -> None:
+        self._known, self._target = known, target
+        self._graphs: dict[tuple[str, ...], ArchiveGraph] = {}
+        self._graphs_expire_at = 0.0
+
+    def erase_next(self, policy: RetentionPolicy) -> bool:
+        """Erase the unprotected records of one of a policy's expired batches. Returns whether there was a batch."""
+        with self._target.read_transaction() as db:
+            if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
+                return False
+        # The claim commits separately, so that a batch that keeps failing does not stay first in line.
+        with self._target.write_transaction() as db:
+            claimed = claim(db, ARCHIVE, [policy.name])
+        if claimed is None:
             return False
-    # The claim commits separately, so that a batch that keeps failing does not stay first in line.
-    with target.write_transaction() as db:
-        claimed = claim(db, ARCHIVE, [policy.name])
-    if claimed is None:
-        return False
-    rows = target.checked_rows(policy)
-    with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
-        archive = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).one()
-        _erase(db, rows, archive, index)
-    return True
+        with self._target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+            if header := db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).first():
+                self.erase(db, header, due_at=own_time(db) + RECHECK_US)
+        return True
+
+    def erase(
+        self, db: Connection, header: sa.Row[Any], records: Collection[RecordKey] | None = None, **changes: Any
+    ) -> ErasedRecords:
+        """Erase the unprotected ``records`` (default: all) of a batch, and add their ``after_delete`` jobs.
+
+        ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. ``changes`` are applied to it.
+        """
+        if (batch := self._open(db, header)) is None:
+            return ErasedRecords(set(), set(), set())
+        all_records = set(batch.stored.records)
+        selected = all_records if records is None else all_records.intersection(records)
+        held = self._find_held(db, batch, lock=True)
+        remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
+        erased = selected - _reachable(remaining, batch.internal_references() if remaining else {})
+        withheld_jobs = sum(_add_jobs(db, batch, AfterDelete(**job), erased) for job in header.after_delete or ())
+        if withheld_jobs:
+            _log.warning(
+                "%s: withheld %d after_delete jobs, because newer rows have their keys", header.sweep, withheld_jobs
+            )
+        if erased:
+            changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
+        batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
+        return ErasedRecords(erased, selected & held, selected - erased - held, withheld_jobs)
+
+    def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
+        """Return a batch's held records, without locking or changing anything."""
+        batch = self._open(db, header)
+        return set() if batch is None else self._find_held(db, batch, lock=False)
+
+    def _open(self, db: Connection, header: sa.Row[Any]) -> ExpiringBatch | None:
+        """Open a batch, or return None if it is empty."""
+        use_exact_text(db)
+        stored = StoredBatch(db, header.id)
+        if not stored.parts:
+            return None
+        if time.monotonic() > self._graphs_expire_at:
+            self._graphs, self._graphs_expire_at = {}, time.monotonic() + SCHEMA_CACHE_TTL_S
+        key = (header.policy, *(f"{part.current_table} {part.layout.dumps()}" for part in stored.parts))
+        if key not in self._graphs:
+            policy = self._known.in_database(header.policy, self._target)
+            self._graphs[key] = resolve_archive(db, policy, header.swept_table, stored.parts)
+        return ExpiringBatch(db, header, stored, self._graphs[key])
+
+    def _find_held(self, db: Connection, first: ExpiringBatch, *, lock: bool) -> set[RecordKey]:
+        """Return a batch's held records, following their owners through other batches."""
+        batches: dict[str, ExpiringBatch | None] = {first.header.id: first}
+        held: set[tuple[str, RecordKey]] = set()
+        heirs = defaultdict[tuple[str, RecordKey], set[tuple[str, RecordKey]]](set)
+        pending = [first]
+        for batch in pending:
+            if lock:
+                batch.lock_holds()
+            owners = batch.archived_owners()
+            new_ids = {owner.batch.id for _, owner in owners} - set(batches)
+            headers = sa.select(ARCHIVE).where(ARCHIVE.c.id.in_(new_ids)).order_by(ARCHIVE.c.number)
+            for header in db.execute(headers.with_for_update(read=True) if lock else headers).all() if new_ids else ():
+                batches[header.id] = self._open(db, header)
+            pending += filter(None, map(batches.get, new_ids))
+            if lock and new_ids:  # an owner may have been restored before its batch was locked
+                batch.lock_holds()
+            for record, owner in owners:
+                with suppress(KeyError):  # the owner has just been restored or erased
+                    if owner_batch := batches[owner.batch.id]:
+                        owner_record = owner_batch.stored.record_of(owner.part, owner.number)
+                        heirs[owner.batch.id, owner_record].add((batch.header.id, record))
+            held |= {(batch.header.id, record) for record in batch.held_records()}
+        return {record for batch_id, record in _reachable(held, heirs) if batch_id == first.header.id}
 
 
-def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> None:
-    """Erase a batch's archived records that have no legal hold, and add their ``after_delete`` jobs.
+def _add_jobs(db: Connection, batch: ExpiringBatch, job: AfterDelete, records: set[RecordKey]) -> int:
+    """Write a job for each row of some records to the outbox, and return the number of withheld jobs."""
+    origin, withheld_count = {name: getattr(batch.header, name) for name in ("policy", "sweep", "tenant")}, 0
+    for part in batch.stored.parts:
+        if records and part.layout.deleted and part.layout.table == job.table:
+            entries = {number: entry for number, entry in read_entries(db, part).items() if entry.key in records}
+            reused = batch.rows_with_reused_keys(part, job).intersection(entries)
+            withheld_count += len(reused)
+            for page in paginate_rows({number: entry for number, entry in entries.items() if number not in reused}):
+                rows = list(read_rows(db, part, page).values())
+                outbox.add(db, origin, job, [Part(part.position, part.layout, rows, part.source)])
+    return withheld_count
 
-    Records under a legal hold stay in the archive and are checked again later.
-    """
-    if not archive.records:
-        return
-    # Wait for uncommitted legal holds, and block new ones until this transaction commits.
-    share_guard(db, archive.sweep, archive.tenant)
-    for guard in rows.graph.guards:
-        hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
-    use_exact_text(db)
-    batch = StoredBatch(db, archive.id)
-    parts = batch.load(batch.records)
-    held_records = ArchiveHolds(db, rows, archive, parts, index).held_records()
-    expired_records = set(records_in(parts)) - held_records
-    origin = {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}
-    for job in archive.after_delete or ():
-        outbox.add(db, origin, AfterDelete(**job), (part.of(expired_records) for part in parts))
-    now = own_time(db)
-    erasure_changes = {"erased": archive.erased + len(expired_records), "erased_at": now} if expired_records else {}
-    batch.remove(expired_records, held=len(held_records), due_at=now + RECHECK_US, **erasure_changes)
+
+def _reachable(start: Iterable[_Vertex], edges: Mapping[_Vertex, set[_Vertex]]) -> set[_Vertex]:
+    reached = set(start)
+    pending = list(reached)
+    while pending:
+        successors = edges.get(pending.pop(), set()) - reached
+        reached |= successors
+        pending += successors
+    return reached

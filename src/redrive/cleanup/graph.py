@@ -8,13 +8,14 @@ Each node also lists its owners: the tables above it, inside or outside the tree
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.types import NullType, TypeEngine
 
+from redrive.cleanup.archive_relation import ArchivedTable
 from redrive.cleanup.columns import Types, evaluate_on_row, table_clause
 from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, format_terms, last_name
 
@@ -154,6 +155,8 @@ class Node:
     owners: list[Owner] = field(default_factory=list)
     altered: list[Node] = field(default_factory=list)
     """Rows that can be held, and whose reference to this node the database would reset or update."""
+    incoming: list[TableLink] = field(default_factory=list)
+    """The foreign keys and declared children by which an archived row can refer to a deleted row."""
 
     @property
     def can_be_held(self) -> bool:
@@ -172,6 +175,16 @@ class Node:
     def is_in_parent_table(self) -> bool:
         """Whether these rows are children of rows in the same table, as reposts are."""
         return bool(self.path) and self.path[-1].table == self.path[-1].parent
+
+    def parent_key_protections(self) -> Iterator[tuple[Protection, TableLink]]:
+        """Yield the holds on a parent's key as holds on the link's own columns, which outlive the parent row."""
+        for owner in self.owners:
+            for link in owner.path[0].links if len(owner.path) == 1 else ():
+                own_columns = {referred: column for column, referred in link.pairs}
+                for protection in owner.protections:
+                    if protection.names and set(protection.names) <= set(own_columns):
+                        names = tuple(own_columns[name] for name in protection.names)
+                        yield replace(protection, names=names, tenant=None, same_tenant=None), link
 
     def walk(self) -> Iterator[Node]:
         """Yield this node and its descendants, parents first."""
@@ -204,6 +217,10 @@ class Graph:
     """The database's foreign keys with an ON DELETE action, read before the graph was built."""
     qualified_names: Mapping[str, str] = field(default_factory=dict)
     """The names that statements use on PostgreSQL, so that a dropped table is not replaced by another schema's."""
+    archives: Mapping[str, ArchivedTable] = field(default_factory=dict)
+    """The archived rows that can block a deletion, by table."""
+    assumes_no_archive: bool = False
+    """Whether archived rows could block a deletion, but no archive was installed when the schema was read."""
 
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""

@@ -91,9 +91,19 @@ class KnownPolicies:
                 key=lambda candidate: catalog.has_table(candidate.table),
                 default=blank_policy(name, (subject or "").partition(" ")[0]),
             )
-        return replace(recorded, database=policy.database, peers=self.peers())
+        return replace(recorded, database=policy.database, peers=self._peers())
 
-    def peers(self) -> tuple[RetentionPolicy, ...]:
+    def in_database(self, name: str, target: SweptDatabase) -> RetentionPolicy:
+        """Return the configured policy if it is for ``target``, or else a blank one with the configured peers."""
+        neighbours = []
+        for policy in self.configured.values():
+            with suppress(RedriveError):  # its URL is invalid
+                neighbours += [policy] if self.targets.for_policy(policy) is target else []
+        if any(policy.name == name for policy in neighbours):
+            return self.configured[name]
+        return replace(blank_policy(name, database=neighbours[0].database if neighbours else ""), peers=self._peers())
+
+    def _peers(self) -> tuple[RetentionPolicy, ...]:
         """Return the configured policies, for use as the ``peers`` of a removed one."""
         return tuple(replace(policy, peers=()) for policy in self.configured.values())
 

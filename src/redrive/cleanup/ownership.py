@@ -7,6 +7,7 @@ database does not reset.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -67,6 +68,13 @@ class Ownership:
         for name in reached:
             reached += {link.parent for link in self._links_from(name)}.difference(reached)
         return reached
+
+    def declared_children(self, table: str) -> Iterator[TableLink]:
+        """Yield the links to a table that any policy declares in ``children``, as far as they fit the schema."""
+        for policy, lineage in self._declared_lineages:
+            if self._catalog.overlap((policy, *lineage)[-2].table, table):
+                with suppress(ConfigError):  # that policy's own check reports it
+                    yield replace(declared_path(self._catalog, policy, lineage)[-1], parent=table)
 
     def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
         """Return whether ``link`` joins the same columns as ``other_link``, to the same parent or its partition."""

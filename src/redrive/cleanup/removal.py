@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive import Archiver
-from redrive.cleanup.archive_tables import tables_for
+from redrive.cleanup.archive_tables import are_installed, tables_for
 from redrive.cleanup.graph import Node
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.references import read_cascades
@@ -68,6 +68,10 @@ def remove(
             rows.outdated = True
             problem = f"{table} has a new foreign key, so the batch was rolled back"
             raise ConfigError(problem, param="cleanup", hint="the next attempt reads the schema again")
+    if removed.chosen and rows.graph.assumes_no_archive and are_installed(db):
+        rows.outdated = True
+        problem = "an archive has been installed, so the batch was rolled back"
+        raise ConfigError(problem, param="cleanup", hint="the next attempt reads the schema again")
     return removed
 
 

@@ -10,6 +10,7 @@ from sqlalchemy import Connection
 
 from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
+from redrive.cleanup.archived_references import with_archived_references
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, Reference, Retention, TableLink, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
 from redrive.cleanup.ownership import Ownership
@@ -25,7 +26,8 @@ MAX_NODES: Final = 500
 def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
     cascades = read_cascades(db)
-    return replace(build_graph(SchemaCatalog(db), policy), cascades=cascades)
+    catalog = SchemaCatalog(db)
+    return with_archived_references(catalog, replace(build_graph(catalog, policy), cascades=cascades))
 
 
 def build_graph(catalog: SchemaCatalog, policy: RetentionPolicy) -> Graph:
@@ -182,6 +184,7 @@ class _Builder:
         if path or self._policy.deletes:
             for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
+            node.incoming = self._incoming_links(node)
         else:  # an ON UPDATE action would pass a new value on to the referring rows
             written_columns = {*dict(self._policy.anonymise), self._policy.soft_delete}
             for key in self._catalog.to(table):
@@ -208,6 +211,15 @@ class _Builder:
         referred = path[-1].referred
         if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
             node.references.append(Reference(TableLink(node.table, referred, node.table, referred)))
+
+    def _incoming_links(self, node: Node) -> list[TableLink]:
+        """Return the foreign keys to ``node``'s table, except those of its hold tables, and its declared children."""
+        links = [
+            TableLink(key.table, key.columns, node.table, key.referred)
+            for key in self._incoming_keys(node)
+            if not any(self._is_hold_key(protection, key) for protection in node.protections)
+        ]
+        return list(dict.fromkeys([*links, *self._ownership.declared_children(node.table)]))
 
     def _incoming_keys(self, node: Node) -> Iterator[ForeignKey]:
         """Yield the foreign keys that refer to ``node``'s table.

@@ -33,6 +33,7 @@ from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, Ten
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.restore_schema import RestoreOptions
 from redrive.cleanup.rows import Scope
+from redrive.cleanup.stranded_archives import find_stranded_archives
 from redrive.cleanup.suggest import suggest
 from redrive.cleanup.tables import check_installed
 from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
@@ -197,17 +198,13 @@ class Sweeps:
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
         all_findings: list[PolicyFinding] = []
-        checked: set[SweptDatabase] = set()
         for cleanup_policy in self._policies.values() if policy is None else [self._cleanup_policy(policy)]:
             with self._targets.for_policy(cleanup_policy).dry_run_transaction() as db:
                 findings = list(check_policy(db, cleanup_policy))
                 if not any(finding.stops for finding in findings):
                     findings += archive_check.check_archive(db, cleanup_policy)
-                if self._targets.for_policy(cleanup_policy) not in checked:
-                    findings += archive_check.find_abandoned_archives(db, cleanup_policy)
-            checked.add(self._targets.for_policy(cleanup_policy))
             all_findings += findings
-        return all_findings
+        return all_findings if policy else [*all_findings, *find_stranded_archives(self._known)]
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @translate_errors()

@@ -5,20 +5,19 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections import defaultdict
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable
+from functools import cache, partial
 from typing import Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_migration import migrate_next
-from redrive.cleanup.archive_tables import are_installed
-from redrive.cleanup.erasure import erase_next
+from redrive.cleanup.archive_tables import are_installed, tables_for
+from redrive.cleanup.erasure import Eraser
+from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.target import SweptDatabase, SweptDatabases, error_summary
+from redrive.cleanup.target import SweptDatabase, error_summary
 from redrive.errors import RedriveError
 
 WARNING_INTERVAL_S: Final = 600.0
@@ -27,10 +26,10 @@ _log = logging.getLogger("redrive.cleanup")
 
 
 class SweepMaintenance:
-    """Looks after the archives and outboxes of all policies, including those that no longer set these options."""
+    """Looks after the archives and outboxes of all policies, including those that were edited or removed."""
 
-    def __init__(self, policies: Mapping[str, RetentionPolicy], targets: SweptDatabases, queue: JobQueue) -> None:
-        self._policies, self._targets, self._queue = policies, targets, queue
+    def __init__(self, known: KnownPolicies, queue: JobQueue) -> None:
+        self._known, self._queue = known, queue
         self._warned_at: dict[tuple[str, str], float] = {}
 
     def run(self, stop: threading.Event) -> bool:
@@ -38,11 +37,10 @@ class SweepMaintenance:
 
         Policies take turns, and an error in one is logged without stopping the others.
         """
-        active_policies, did_work = (
-            [policy for policy in self._policies.values() if self._try_step(policy, self._is_needed)],
-            False,
-        )
-        step = partial(self._step, defaultdict(ArchiveIndex))
+        self._known.remember(filter(tables_for, self._known.configured.values()))
+        policies = (*self._known.configured.values(), *self._known.removed().values())
+        active_policies = [policy for policy in policies if self._try_step(policy, self._is_needed)]
+        step, did_work = partial(self._step, cache(partial(Eraser, self._known))), False
         while active_policies and not stop.is_set():
             active_policies = [policy for policy in active_policies if self._try_step(policy, step)]
             did_work = did_work or bool(active_policies)
@@ -57,18 +55,18 @@ class SweepMaintenance:
             return are_installed(db)
 
     def _step(
-        self, indexes: Mapping[SweptDatabase, ArchiveIndex], target: SweptDatabase, policy: RetentionPolicy
+        self, eraser_for: Callable[[SweptDatabase], Eraser], target: SweptDatabase, policy: RetentionPolicy
     ) -> bool:
         """Enqueue one outbox entry's jobs, or else erase one expired archive batch. Return False if idle."""
         return (
             migrate_next(target)
             or relay_next(target, [policy.name], self._queue)
-            or erase_next(target, policy, indexes[target])
+            or eraser_for(target).erase_next(policy)
         )
 
     def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:
-            return step(self._targets.for_policy(policy), policy)
+            return step(self._known.targets.for_policy(policy), policy)
         except sa.exc.DBAPIError as exc:
             self._warn(policy, error_summary(exc))
         except RedriveError as exc:

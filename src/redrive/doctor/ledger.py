@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -72,6 +72,21 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         return replace(diagnosis, suspects=all_suspects, notes=())
 
     return ledger.read_sync(query)
+
+
+def with_stranded_archives(diagnosis: Diagnosis, problems: Iterable[tuple[str, str, str]]) -> Diagnosis:
+    """Add sweep archives that will not be erased, each given as its policy, the cause and a hint."""
+    groups = (
+        ProblemGroup(
+            (DoctorFinding(Rule.STRANDED_ARCHIVE, cause, hint),),
+            LoggedDelivery("", f"policy {policy}", ()),
+            0,
+            0,
+            of_destination=True,
+        )
+        for policy, cause, hint in problems
+    )
+    return replace(diagnosis, suspects=(*groups, *diagnosis.suspects))
 
 
 def _target(tx: Tx, names: ScopeFormatter, handler: str, destination: str) -> AdviceTarget:

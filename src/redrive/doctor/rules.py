@@ -42,6 +42,7 @@ class Rule(enum.StrEnum):
     STUCK_PLAN = "stuck_plan"
     NO_LIMIT = "no_limit"
     ENQUEUE_LOOP = "enqueue_loop"
+    STRANDED_ARCHIVE = "stranded_archive"
 
 
 ADVICE: Final = {
@@ -55,6 +56,7 @@ ADVICE: Final = {
     Rule.ONLY_JUST: "spread the retries over a longer period; one more failure would have exhausted them",
     Rule.NO_WORKER: "start a worker that has this handler, or cancel its pending deliveries",
     Rule.STUCK_PLAN: "inspect the plan with redrive show ID, then approve, resume, end or recreate it",
+    Rule.STRANDED_ARCHIVE: "run: redrive sweep check",
     Rule.NO_LIMIT: "limit the attempts, for example with max_retries in Celery or maxReceiveCount in SQS",
     Rule.ENQUEUE_LOOP: "raise Retry instead of enqueuing the job again, so that the attempt limit applies",
 }

@@ -18,6 +18,7 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.signals import WorkSignal
+from redrive.ledger.maintenance.swept_databases import has_cleanup_worker, read_locations
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind, DutyRole
 from redrive.process.threads import to_daemon_thread
@@ -109,6 +110,8 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield from import_duties(app.ledger, app.queues, exits_when_idle=host.exits_when_idle)
     if CLEANUP in app.job_handlers:
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
+    elif DutyKind.ARCHIVES.roles & host.roles and read_locations(app.ledger):
+        yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(partial(_expire_leftover_archives, app)))
     # A sandbox keeps every delivery for the test's assertions.
     if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
         yield _Retention(app)
@@ -118,6 +121,11 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
         receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
         yield AlertDuty(app.ledger, receiver, app.random)
+
+
+def _expire_leftover_archives(app: Application, stop: threading.Event) -> bool:
+    """Look after the archives of removed policies, unless a worker with policies does. It may know newer holds."""
+    return not has_cleanup_worker(app.ledger) and app.cleanup_policies.upkeep(stop)
 
 
 def pool_discovery(discover: Callable[[], Awaitable[bool]]) -> Duty:

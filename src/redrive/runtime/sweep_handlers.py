@@ -71,7 +71,7 @@ class CleanupPolicies:
             self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        self.upkeep = SweepMaintenance(self._policies, self._targets, jobs).run
+        self.upkeep = SweepMaintenance(self.known, jobs).run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
 
     def add(self, policies: Mapping[str, Any]) -> None:

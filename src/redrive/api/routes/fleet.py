@@ -14,7 +14,6 @@ from redrive.api.route import ApiRoute, service_route
 from redrive.api.routes.pagination import After, EmptyRequest, Limit, Past
 from redrive.api.routes.work import Time
 from redrive.doctor.diagnosis import Diagnosis
-from redrive.doctor.ledger import examine_ledger
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
 from redrive.insight.overview import Overview
@@ -123,7 +122,7 @@ def show_history(caller: Caller, given: TimelineQuery) -> PageResponse[TimelineE
 
 def examine(caller: Caller, given: EmptyRequest) -> Diagnosis:
     """Check recent deliveries for retry loops, and report causes and suggested fixes."""
-    return examine_ledger(caller.app.ledger)
+    return caller.app.diagnose()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

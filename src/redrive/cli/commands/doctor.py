@@ -142,6 +142,8 @@ def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: 
 def _title(suspect: ProblemGroup) -> str:
     """Format the heading of a group of deliveries with the same problem. ``alike`` is the group's size."""
     delivery = suspect.delivery
+    if not suspect.alike:
+        return delivery.destination
     if suspect.of_destination:
         return f"{delivery.destination or 'everything'}: {plural(suspect.alike, 'delivery')}"
     name = delivery.event or delivery.budgets[0].job

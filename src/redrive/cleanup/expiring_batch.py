@@ -1,0 +1,179 @@
+"""Queries that decide what may happen to the records of one archived batch.
+
+Holds are evaluated by the same :class:`~redrive.cleanup.conditions.Conditions` as in a sweep.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection, FromClause
+from sqlalchemy.sql.elements import quoted_name
+
+from redrive.cleanup.archive_format import ROW_NUMBER, RecordKey
+from redrive.cleanup.archive_graphs import ArchiveGraph
+from redrive.cleanup.archive_index import ArchiveIndex, RowLocation, text_key
+from redrive.cleanup.archive_relation import PART_ID, part_relation
+from redrive.cleanup.archive_store import StoredBatch, StoredPart, read_entries
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.cleanup.archived_references import has_archived_referrer
+from redrive.cleanup.columns import any_row, split_name
+from redrive.cleanup.graph import Node
+from redrive.cleanup.guard import hold_version, share_guard
+from redrive.cleanup.joins import Test
+from redrive.cleanup.policy import AfterDelete
+from redrive.cleanup.rows import acquire_locks
+from redrive.cleanup.scope import Scope
+
+
+class _Relation(NamedTuple):
+    """A part's rows, with the name, columns and types of a node's table."""
+
+    part: StoredPart
+    node: Node
+    rows: FromClause
+    archived_names: dict[str, str]
+    """The archived name of each of the table's columns, where it is known."""
+
+
+class ExpiringBatch:
+    """One archived batch within one transaction. ``header`` is its row in ``ARCHIVE``."""
+
+    def __init__(self, db: Connection, header: sa.Row[Any], stored: StoredBatch, resolved: ArchiveGraph) -> None:
+        self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
+        self._graph = resolved.rows.graph
+        self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
+        self._relations = [
+            self._relation(part, node)
+            for part, nodes in zip(stored.parts, resolved.nodes, strict=True)
+            for node in nodes
+        ]
+
+    def _relation(self, part: StoredPart, node: Node) -> _Relation:
+        layout, table, key = part.layout, self._graph.table(node.table), self._resolved.keys.get(node.table, ())
+        names = {name: name for name in layout.columns if name in table.c}
+        if not layout.link and len(key) == len(layout.record):  # the swept table's key may have been renamed
+            for name, position in zip(key, layout.record, strict=True):
+                if name not in names and layout.columns[position] not in table.c:
+                    names[name] = layout.columns[position]
+        rows = part_relation(self._db, replace(part, current_table=node.table), table, names)
+        return _Relation(part, node, rows.alias(quoted_name(split_name(node.table)[1], True)), names)
+
+    def _numbers(self, relation: _Relation, test: Test) -> set[int]:
+        return set(self._db.scalars(sa.select(relation.rows.c[ROW_NUMBER]).where(test), self._parameters))
+
+    def _records(self, relation: _Relation, test: Test) -> set[RecordKey]:
+        return {self.stored.record_of(relation.part, number) for number in self._numbers(relation, test)}
+
+    def _values(self, relation: _Relation, columns: Collection[str]) -> Iterator[tuple[RecordKey, tuple[Any, ...]]]:
+        """Yield each row's record with its values in some columns, unless one of them is NULL."""
+        if set(columns) <= set(relation.archived_names):
+            names = [relation.archived_names[name] for name in columns]
+            for number, entry in read_entries(self._db, relation.part, names).items():
+                if None not in entry.key:
+                    yield self.stored.record_of(relation.part, number), entry.key
+
+    # Legal holds
+
+    def lock_holds(self) -> None:
+        """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
+        share_guard(self._db, self.header.sweep, self.header.tenant)
+        for relation in self._relations if self._graph.is_postgres else ():
+            if relation.node.owners:
+                for lock in self._resolved.rows.ancestor_locks(relation.node, relation.rows, sa.true()):
+                    acquire_locks(self._db, lock, self._parameters)
+
+    def held_records(self) -> set[RecordKey]:
+        """Return the records with a row that is held, directly or through a live owner."""
+        for guard in self._resolved.guards:
+            hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
+        held: set[RecordKey] = set()
+        for relation in self._relations:
+            columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
+            maybe_renamed = columns - archived if archived - columns else set()
+            for test in self._resolved.rows.conditions.archived_row_tests(relation.node, relation.rows, maybe_renamed):
+                held |= self._records(relation, test)
+        return held
+
+    def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
+        """Pair each record with the rows that pass holds on to it, and that were archived with it or after it."""
+        index, owners = ArchiveIndex(self._resolved.archives), []
+        for relation in self._relations:
+            for link in {link for owner in relation.node.owners for link in owner.path[0].links}:
+                references, records = list(self._values(relation, link.columns)), defaultdict(set)
+                for record, values in references:
+                    records[text_key(values)].add(record)
+                for owner in index.locate(self._db, link.parent, link.referred, [*{key for _, key in references}]):
+                    for record in records[owner.key] if owner.batch.number >= self.header.number else ():
+                        owners.append((record, owner))
+        return owners
+
+    # References
+
+    def needed_by_earlier_batches(self) -> set[RecordKey]:
+        """Return the records that a row of an earlier batch refers to. A later row can only refer to a reused key."""
+        needed: set[RecordKey] = set()
+        is_earlier = _is_in_batch(ARCHIVE.c.number < self.header.number)
+        for relation in self._relations:
+            for link in relation.node.incoming:
+                archive = self._resolved.archives[link.table]
+                needed |= self._records(
+                    relation, has_archived_referrer(self._graph, archive, link, relation.rows, is_earlier)
+                )
+        return needed
+
+    def internal_references(self) -> dict[RecordKey, set[RecordKey]]:
+        """Return for each record the records of this batch that it refers to."""
+        targets = defaultdict(set)
+        for relation in self._relations:
+            for link in relation.node.incoming:
+                for referrer in self._relations:
+                    if referrer.node.table == link.table and referrer.part.layout.deleted:
+                        by_key = {text_key(key): record for record, key in self._values(relation, link.referred)}
+                        for record, key in self._values(referrer, link.columns):
+                            if text_key(key) in by_key:
+                                targets[record].add(by_key[text_key(key)])
+        return targets
+
+    # Jobs
+
+    def rows_with_reused_keys(self, part: StoredPart, job: AfterDelete) -> set[int]:
+        """Return the numbers of the rows whose job would name a newer row, which has their key or their record's."""
+        numbers: set[int] = set()
+        for relation in self._relations:
+            if relation.part == part:
+                numbers |= self._numbers(relation, self._is_reused(relation, job.columns))
+            elif not relation.part.layout.link and set(part.layout.link) & set(job.columns):
+                records = self._records(relation, self._is_reused(relation, relation.part.layout.columns))
+                numbers |= {number for number, entry in read_entries(self._db, part).items() if entry.key in records}
+        return numbers
+
+    def _is_reused(self, relation: _Relation, payload: Collection[str]) -> Test:
+        """Test whether a live or more recently archived row has a row's key, and one of its ``payload`` values."""
+        table, rows = relation.node.table, relation.rows
+        if not (key := self._resolved.keys.get(table)):
+            return sa.false()
+        columns = [name for name, archived in relation.archived_names.items() if archived in payload]
+
+        def shares_payload(other: FromClause) -> Test:
+            if set(key) & set(columns) or len(columns) < len(set(payload)):
+                return sa.true()
+            return sa.or_(*(sa.cast(other.c[name], sa.Text) == sa.cast(rows.c[name], sa.Text) for name in columns))
+
+        live, is_later = self._graph.table(table).alias(), _is_in_batch(ARCHIVE.c.number > self.header.number)
+        return sa.or_(
+            any_row(live, *(live.c[name] == rows.c[name] for name in key), shares_payload(live)),
+            self._resolved.archives[table].any_row(
+                live, {name: rows.c[name] for name in key}, lambda other: is_later(other) & shares_payload(other)
+            ),
+        )
+
+
+def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:
+    """Return a test of whether an archived row's batch satisfies ``test``."""
+    batches = sa.exists().where(ARCHIVE.c.id == ARCHIVE_PART.c.archive, test).correlate_except(ARCHIVE, ARCHIVE_PART)
+    return lambda row: batches.where(ARCHIVE_PART.c.id == row.c[PART_ID])
