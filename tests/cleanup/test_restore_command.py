@@ -65,3 +65,31 @@ def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, a
             assert shop.notes() == {1, 2, 3, 4}
         finally:
             server.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("access", ["database", "api"])
+@pytest.mark.full_except("api")
+def test_restore_accepts_values_renames_and_a_choice_for_triggers(shop: Shop, access: str) -> None:
+    table = tomllib.loads(ARCHIVED)["cleanup"]["notes"]["table"]
+    with shop.engine.begin() as db:
+        for change in ("RENAME created_at TO at", "ADD done BOOL", "ADD body TEXT", "RENAME TO memo"):
+            db.exec_driver_sql(f"ALTER TABLE {table} {change}")
+        db.exec_driver_sql("CREATE TRIGGER wipe AFTER INSERT ON memo BEGIN DELETE FROM memo; END")
+    renames = "--rename-table", f"{table}=memo", "--rename-column", "memo.created_at=at"
+    restore = "sweep", "restore", SWEEP, *renames, "--value", "memo.done=false", "--value", "memo.body=a=b&'c"
+    with Redrive(shop.url, cleanup=tomllib.loads(ARCHIVED)["cleanup"]) as app:
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
+        try:
+            remote = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": app.tokens.create("ada", Role.ADMIN)[0]}
+            env = remote if access == "api" else {}
+            preview, refusal = ok(*restore, env=env), run(*restore, "--reason", "mistake", "--yes", env=env)
+            assert refusal.code != 0
+            for output in (preview.out, refusal.err):
+                assert "wipe" in output
+                assert "--triggers skip" in output
+            ok(*restore, "--triggers", "skip", "--reason", "mistake", "--yes", env=env)
+        finally:
+            server.close()
+    with shop.engine.begin() as db:
+        assert list(map(tuple, db.exec_driver_sql("SELECT done, body FROM memo"))) == [(0, "a=b&'c")] * 4

@@ -75,6 +75,8 @@ SERVICES: Final[Mapping[str, type]] = {
 _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}
 _HINT_OVERRIDES: Final[Mapping[Any, Any]] = {
     Sequence[str]: tuple[str, ...],
+    Mapping[str, Any] | None: dict[str, Any] | None,
+    Mapping[str, str] | None: dict[str, Any] | None,
     Rate: Pace,
     Rate | None: Pace | None,
     timedelta | str: str,

@@ -111,6 +111,8 @@ def _build_parameter(
 ) -> dict[str, Any]:
     schema = describe_field(schema, name, operation)
     parameter = {"name": name, "in": location, "description": schema.pop("description", ""), "schema": schema}
+    if schema.get("type") == "object":
+        parameter["content"] = {"application/json": {"schema": parameter.pop("schema")}}
     return parameter | ({"required": True} if required else {})
 
 

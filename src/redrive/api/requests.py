@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import enum
+import json
 import math
 import re
 import types
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
@@ -206,6 +208,9 @@ def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str
             params[name] = text == "true"
         else:
             params[name] = text
+            if json_type == "object":
+                with suppress(ValueError, RecursionError):
+                    params[name] = json.loads(text)
     return params
 
 

@@ -35,6 +35,11 @@ class TenantLocator:
                     for depth, table in enumerate((source.table, *(link.parent for link in path.links))):
                         self._declared.setdefault(table, TenantPath(path.links[depth:], path.column))
 
+    @property
+    def knows_tenants(self) -> bool:
+        """Whether any policy has a ``tenant`` option that fits the current schema."""
+        return self._column is not None
+
     def path(self, table: str) -> TenantPath | None:
         """Return the shortest chain of foreign keys from a table to a tenant column, or None if there seems to be none.
 

@@ -27,11 +27,11 @@ from redrive.cleanup.impact import Impact, short_period
 from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
-from redrive.cleanup.policy import RetentionPolicy, last_name
+from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
-from redrive.cleanup.restore_schema import RestoreOptions
+from redrive.cleanup.restore_options import RestoreOptions
 from redrive.cleanup.rows import Scope
 from redrive.cleanup.stranded_archives import find_stranded_archives
 from redrive.cleanup.suggest import suggest
@@ -360,12 +360,28 @@ class Sweeps:
         tenant: str | None = None,
         discard_dropped_columns: bool = False,
         allow_cross_tenant: bool = False,
+        triggers: str | None = None,
+        values: Mapping[str, Any] | None = None,
+        rename_tables: Mapping[str, str] | None = None,
+        rename_columns: Mapping[str, str] | None = None,
         actor: str = "library",
     ) -> RestoreReport:
-        """Report what :meth:`restore` would do, by restoring each batch and rolling it back."""
-        rule, target, tenants = self._archive_of(sweep, tenant, actor)
-        options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
-        return Restore(target, rule, sweep, options, preview=True).run(tenants)
+        """Report what :meth:`restore` would do, by restoring each batch and rolling it back.
+
+        The report names the application's triggers. They fire in the preview unless ``triggers`` is ``skip``.
+        """
+        policy, target, tenants = self._archive_of(sweep, tenant, actor)
+        options = RestoreOptions(
+            discard_dropped_columns=discard_dropped_columns,
+            allow_cross_tenant=allow_cross_tenant,
+            triggers=triggers,
+            values=values or {},
+            rename_tables=rename_tables or {},
+            rename_columns=rename_columns or {},
+        )
+        with target.read_transaction() as db:
+            preview = Restore(db, policy, sweep, tenants, options, preview=True)
+        return preview.run(target)
 
     @operation(Role.ADMIN, "restore sweeps", endpoint=post("/sweeps/{sweep}/restore", "restore_sweep"))
     @translate_errors()
@@ -377,9 +393,13 @@ class Sweeps:
         tenant: str | None = None,
         discard_dropped_columns: bool = False,
         allow_cross_tenant: bool = False,
+        triggers: str | None = None,
+        values: Mapping[str, Any] | None = None,
+        rename_tables: Mapping[str, str] | None = None,
+        rename_columns: Mapping[str, str] | None = None,
         actor: str = "library",
     ) -> RestoreReport:
-        """Put a sweep's archived rows back. Records with a conflict stay in the archive. Safe to repeat.
+        """Put a sweep's archived rows back exactly. Records with a conflict stay in the archive. Safe to repeat.
 
         The restored rows are still expired. Running sweeps are stopped for their tenants, but the next sweep deletes
         them again unless the policy is corrected.
@@ -391,22 +411,34 @@ class Sweeps:
             discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
             allow_cross_tenant: Restore references between rows of different tenants. By default they are treated
                 as a sign that a key was reused.
+            triggers: Whether to ``fire`` or ``skip`` the application's triggers and rules. Required if there are any.
+            values: Values for columns that were added since, such as ``{"note.rank": 0}``.
+            rename_tables: New names of renamed tables, such as ``{"memo": "note"}``.
+            rename_columns: New names of renamed columns, under the table's current name: ``{"note.text": "body"}``.
             actor: Who restores the rows.
 
         Raises:
-            Conflict: The sweep has no archive, or a sweep that could delete the restored rows is starting.
+            Conflict: The sweep has no archive, ``triggers`` is required, or a sweep that could delete the restored
+                rows is starting.
+            ConfigError: The database role lacks a privilege.
         """
         check_reason(reason)
         policy, target, tenants = self._archive_of(sweep, tenant, actor)
         scope = {"tenants": None if tenants is None else sorted(tenants)}
-        options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
-        # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
-        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options._asdict()))
+        options = RestoreOptions(
+            discard_dropped_columns=discard_dropped_columns,
+            allow_cross_tenant=allow_cross_tenant,
+            triggers=triggers,
+            values=values or {},
+            rename_tables=rename_tables or {},
+            rename_columns=rename_columns or {},
+        )
         with target.read_transaction() as db:
-            tables = {last_name(layout.table) for layout in archive_report.layouts(db, sweep, tenants)}
-        deleting_policies = {policy.name, *(peer.name for peer in policy.peers if last_name(peer.table) in tables)}
-        stopped_count = stop_partitions(target, sweep, tenants, deleting_policies, self._now())
-        report = Restore(target, policy, sweep, options, preview=False).run(tenants)
+            restore = Restore(db, policy, sweep, tenants, options, preview=False)
+        # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
+        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options.audit_details()))
+        stopped_count = stop_partitions(target, sweep, tenants, restore.deleting_policies(), self._now())
+        report = restore.run(target)
         counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}
         self._audit("sweep.restored", sweep, reason, actor, json.dumps(scope | counts))
         return replace(report, stopped_partitions=stopped_count)

@@ -186,6 +186,8 @@ def _query_values(value: Any) -> Sequence[str]:
         return ()
     if isinstance(value, bool):
         return ("true" if value else "false",)
+    if isinstance(value, Mapping):
+        return (canonical_json(value).decode(),)
     return tuple(map(str, value)) if isinstance(value, list | tuple) else (str(value),)
 
 

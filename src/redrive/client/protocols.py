@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     import threading
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime, timedelta
 
     from redrive.cleanup.check import PolicyFinding
@@ -364,6 +364,10 @@ class SweepsProtocol(Protocol):
         tenant: str | None = ...,
         discard_dropped_columns: bool = ...,
         allow_cross_tenant: bool = ...,
+        triggers: str | None = ...,
+        values: Mapping[str, Any] | None = ...,
+        rename_tables: Mapping[str, str] | None = ...,
+        rename_columns: Mapping[str, str] | None = ...,
     ) -> RestoreReport: ...
     def restore(
         self,
@@ -373,6 +377,10 @@ class SweepsProtocol(Protocol):
         tenant: str | None = ...,
         discard_dropped_columns: bool = ...,
         allow_cross_tenant: bool = ...,
+        triggers: str | None = ...,
+        values: Mapping[str, Any] | None = ...,
+        rename_tables: Mapping[str, str] | None = ...,
+        rename_columns: Mapping[str, str] | None = ...,
         actor: str = ...,
     ) -> RestoreReport: ...
 

@@ -10,6 +10,7 @@ import typer
 from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
+from redrive.errors import InvalidInput
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
@@ -27,14 +28,36 @@ DiscardDropped = Annotated[
     bool,
     typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
 ]
+Triggers = Annotated[
+    str | None,
+    typer.Option(
+        "--triggers",
+        help="Whether to fire or skip the tables' triggers and rules; required if there are any",
+        metavar="CHOICE",
+    ),
+]
+Values = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--value",
+        help="Value for an added column: text, a number, true, false or null. Repeatable",
+        metavar="TABLE.COLUMN=VALUE",
+    ),
+]
+TableRenames = Annotated[
+    list[str] | None, typer.Option("--rename-table", help="New name of a renamed table. Repeatable", metavar="OLD=NEW")
+]
+ColumnRenames = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--rename-column",
+        help="New name of a renamed column, under the table's current name. Repeatable",
+        metavar="TABLE.OLD=NEW",
+    ),
+]
 EXIT_CONFLICTS = 5
 """The exit status if a restore leaves records in the archive."""
-_HINTS = {
-    "parent_missing": "restore the missing rows first, then repeat this restore before the archive expires",
-    "other_tenant": "the key may have been reused; pass --allow-cross-tenant only if these rows belong together",
-    "column_dropped": "give renamed columns their old names for the restore, or add dropped ones again; "
-    "--discard-dropped-columns loses their values permanently",
-}
+_LITERALS = {"true": True, "false": False, "null": None}
 
 
 def restore(
@@ -45,6 +68,10 @@ def restore(
     yes: Yes = False,
     discard_dropped_columns: DiscardDropped = False,
     allow_cross_tenant: AllowCrossTenant = False,
+    triggers: Triggers = None,
+    values: Values = None,
+    rename_tables: TableRenames = None,
+    rename_columns: ColumnRenames = None,
 ) -> int | None:
     """Put back the rows that a sweep archived. Without --reason, only shows a preview.
 
@@ -52,11 +79,17 @@ def restore(
 
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
+    from redrive.cleanup.restore_triggers import CHOICE_HINT, require_choice
+
     output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {
         "tenant": tenant,
         "discard_dropped_columns": discard_dropped_columns,
         "allow_cross_tenant": allow_cross_tenant,
+        "triggers": triggers,
+        "values": {name: _LITERALS.get(text, text) for name, text in _parse_pairs(values, "--value").items()} or None,
+        "rename_tables": _parse_pairs(rename_tables, "--rename-table") or None,
+        "rename_columns": _parse_pairs(rename_columns, "--rename-column") or None,
     }
     if reason is not None:
         check_reason(reason)
@@ -65,9 +98,12 @@ def restore(
         if output.is_table or reason is None:
             _print_report(output, report)
         if reason is None:
+            if output.is_table and report.triggers and triggers is None:
+                output.warn(CHOICE_HINT)
             if output.is_table and report.restored:
                 output.note("preview only; pass --reason to restore the rows")
             return 0
+        require_choice(report.triggers, triggers)
         describe_change(preview=report.as_dict())
         output.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
     report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
@@ -86,12 +122,29 @@ def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: Why
     return 0
 
 
+def _parse_pairs(arguments: list[str] | None, flag: str) -> dict[str, str]:
+    pairs = {}
+    for argument in arguments or ():
+        name, separator, value = argument.partition("=")
+        if not separator:
+            raise InvalidInput(f"{flag} needs an equals sign, as in {flag} {argument}=...")
+        if name in pairs:
+            raise InvalidInput(f"{flag} names {name} twice")
+        pairs[name] = value
+    return pairs
+
+
 def _print_report(output: Output, report: RestoreReport) -> None:
     if not output.is_table:
         output.document(report.as_dict())
         return
     if report.rows:
         output.table(["TABLE", "ROWS"], [[table, f"{count:,}"] for table, count in report.rows.items()], right=["ROWS"])
+    if report.triggers:
+        triggers: list[list[Cell]] = [
+            [trigger.name, trigger.kind, trigger.event, trigger.table] for trigger in report.triggers
+        ]
+        output.table(["TRIGGER", "KIND", "EVENT", "TABLE"], triggers)
     if report.conflicts:
         conflicts: list[list[Cell]] = [
             [conflict.tenant, conflict.key, conflict.table, conflict.kind, conflict.detail]
@@ -106,9 +159,14 @@ def _print_report(output: Output, report: RestoreReport) -> None:
         output.line(
             f"references: {report.references:,} set back, {report.references_skipped:,} changed or deleted since"
         )
-    for kind, hint in _HINTS.items():
-        if any(conflict.kind == kind for conflict in report.conflicts):
-            output.line(hint)
+    _print_advice(output, report)
+
+
+def _print_advice(output: Output, report: RestoreReport) -> None:
+    if report.references_cleared:
+        output.warn(f"{plural(report.references_cleared, 'reference')} to rows that were deleted since: set to NULL")
+    for hint in dict.fromkeys(f"{conflict.kind}: {conflict.hint}" for conflict in report.conflicts if conflict.hint):
+        output.line(hint)
     if report.related_sweeps:
         output.warn(
             f"rows that refer to these may be in other archives; restore next: {', '.join(report.related_sweeps)}"
