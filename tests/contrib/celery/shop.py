@@ -13,6 +13,7 @@ from celery import Celery, chord, group, signals
 from celery.backends.base import DisabledBackend
 from celery.exceptions import Ignore, Reject
 from celery.worker.control import control_command
+from celery.worker.request import Request
 from kombu import serialization
 
 from redrive import Redrive
@@ -174,7 +175,13 @@ def leave(is_exit):
     raise SystemExit if is_exit else asyncio.CancelledError
 
 
-@app.task
+class RecordedRequest(Request):
+    def on_accepted(self, pid, time_accepted):
+        super().on_accepted(pid, time_accepted)
+        Path(f"accepted-{self.id}").touch()
+
+
+@app.task(Request=RecordedRequest)
 def wait():
     record("started")
     while not is_fixed():

@@ -59,6 +59,8 @@ def test_cold_shutdown_either_requeues_or_captures_a_running_task(shop: Shop, po
         shop.send("wait")
         shop.send("wait")
         until(lambda: len(shop.completed()) == 2)
+        # Celery cancels only the tasks that its main process knows to have started, and waits for the others.
+        until(lambda: len(list(Path().glob("accepted-*"))) == 2)
         worker.send_signal(signal.SIGTERM if acks_late else signal.SIGQUIT)
         worker.wait(60)
     Path("fixed").touch()
