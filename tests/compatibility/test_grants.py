@@ -13,6 +13,7 @@ from tests.support.earlier_release import Release
 
 from redrive import DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
+from redrive.erasure.engine import TenantEraser
 
 pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.full]
 PRODUCER = """
@@ -157,3 +158,18 @@ def test_merging_producer_passes_on_batch_membership_and_pause_credit(urls: dict
     for call in ("share_member_1(1)", "pass_batch_roles_1(1, 2, '')", "paused_spans_1('job', 'default')"):
         with psycopg.connect(urls["producer"]) as conn, pytest.raises(psycopg.errors.InsufficientPrivilege):
             conn.execute(f"SELECT redrive.{call}")
+
+
+def test_worker_role_erases_a_tenant_of_an_earlier_release(urls: dict[str, str], tmp_path: Path) -> None:
+    release = Release("0.6.0", urls["worker"], tmp_path / "operator")
+    with application(urls["worker"], []) as app:
+        job = app.enqueue("job", key=1, tenant="acme")
+        release.run("delivery", "cancel", job.delivery_id, "--reason", "private", "--yes")
+        checkpoint, eraser = app.audit.checkpoint(), TenantEraser(app.ledger)
+        eraser.start("acme", actor="ann", reason="account closed")
+        assert eraser.run("acme").state == "done"
+        assert app.audit.verify([checkpoint]).new_redactions
+        assert "private" not in str(list(app.audit.export()))
+        assert app.operations.verify().problems == ()
+    with psycopg.connect(urls["without-defaults"]) as conn:
+        assert conn.execute("SELECT tenant FROM redrive.tenant_erasure FOR UPDATE").fetchall() == [("acme",)]

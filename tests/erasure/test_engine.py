@@ -15,6 +15,8 @@ from redrive.erasure.engine import TenantEraser
 from redrive.erasure.records import ErasureStepResult
 from redrive.erasure.rules import RULES
 from redrive.errors import InvalidInput, LedgerUnavailable, NotFound, Unauthenticated
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 
@@ -184,6 +186,17 @@ def test_shared_plan_continues_for_the_other_tenant(rig, kind):
     replay = app.plans.show(plan.id)
     assert (replay.state, replay.delivered, replay.skipped) == ("done", 1, 1)
     assert app.operations.verify().problems == ()
+
+
+@pytest.mark.full_except("sqlite")
+def test_counters_of_a_job_that_retention_has_deleted_are_erased(rig):
+    rig.app.enqueue("job", key=1, tenant="acme", destination="acme-private")
+    rig.app.run(burst=True)
+    rig.clock.advance("2d")
+    assert purge(rig.app.ledger, RetentionRules.parse({"delivered": "1d"})).delivered == 1
+    assert rig.rows_with("acme-private")
+    assert "tombstones" in kinds(rig.erase())
+    assert rig.rows_with("acme-private") == []
 
 
 @on_sqlite

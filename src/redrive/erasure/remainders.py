@@ -17,8 +17,8 @@ _REASONS: Final = {
     "unattributed_audit_entries": "these audit entries may concern any tenant, because their targets no longer exist",
     "shared_replay": "this replay of several tenants keeps its reason, filters, event types, counts and item list",
     "shared_limit": "the tenant used this limit scope, whose limit, pause or circuit breaker can apply to others too",
-    "tombstones": "deliveries that ledger retention deleted earlier keep their hashes and broker message IDs, "
-    "without a tenant, until the deduplication window ends",
+    "tombstones": "deliveries that ledger retention deleted earlier leave hashes, broker message IDs and the "
+    "history of their job destinations, which name no tenant and stay until they expire",
     "later_data": "these records were created after the erasure finished; to delete them, erase the tenant again",
 }
 _STORAGE_REASONS: Final = {

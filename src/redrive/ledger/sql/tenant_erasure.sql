@@ -181,6 +181,14 @@ DELETE FROM {schema}.tenant_minute WHERE ctid = ANY (ARRAY(
 -- name: erase_minutes (sqlite)
 DELETE FROM tenant_minute WHERE (minute, worker) IN (SELECT minute, worker FROM worker_minute) AND tenant = ?1
 
+-- name: erase_unused_counters
+-- A job destination is free text. Once it has no deliveries, nothing shows which tenant chose it.
+DELETE FROM {schema}.work_counter WHERE destination IN (
+  SELECT c.destination FROM (
+    SELECT DISTINCT destination FROM {schema}.work_counter
+    WHERE handler NOT IN ('webhook', 'cleanup', 'queue.' || destination) AND destination NOT IN ('', 'other')) AS c
+  WHERE (SELECT 1 FROM {schema}.delivery d WHERE d.destination = c.destination LIMIT 1) IS NULL)
+
 -- name: erase_stalls
 -- The next observation of the queue restores other tenants' stalls. $1 the tenant as JSON
 UPDATE {schema}.foreign_queue SET stalls = NULL WHERE replace(stalls, $1::text, '') <> stalls
