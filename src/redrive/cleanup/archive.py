@@ -21,8 +21,10 @@ from redrive.cleanup.archive_store import (
     StoredBatch,
     StoredPart,
     delete_rows,
+    insert_ctes,
     new_part_id,
     paginate_rows,
+    part_parameters,
     read_entries,
     read_rows,
     write_query,
@@ -34,8 +36,8 @@ from redrive.cleanup.columns import TEXT, evaluate_on_row, quote_table
 from redrive.cleanup.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.policy import AfterDelete
 from redrive.cleanup.references import SchemaCatalog
-from redrive.cleanup.rows import Rows, row_key
-from redrive.cleanup.scope import Key
+from redrive.cleanup.rows import Asked, Rows, row_key
+from redrive.cleanup.scope import Key, Scope
 from redrive.cleanup.tables import own_time
 from redrive.errors import ConfigError
 
@@ -83,9 +85,7 @@ class Archiver:
             self._copy_originals(parameters)
         if self._is_archiving:
             self._copy_resets(node, table, condition, parameters)
-        job_columns = [name for job in self._plan.jobs if job.table == node.table for name in job.columns]
-        names = None if self._is_archiving else [*(() if node.path else self._graph.key), *job_columns]
-        layout, values = self._layout_and_values(node, table, names)
+        layout, values = self._layout_and_values(node, table, self._copied_columns(node))
         self._refuse_inherited_rows(node.table, table, condition, parameters)
         part, deletion = self._new_part(layout), sa.delete(table).where(condition)
         if self._graph.is_postgres:
@@ -98,6 +98,16 @@ class Archiver:
             if self._drop_survivors(part, query.where(condition if node.path else self._rows.matches_keys), parameters):
                 records = [entry.key for entry in read_entries(self._db, part).values()]
         return list(map(row_key, records))
+
+    def with_copy(self, removal: Asked, scope: Scope) -> Asked:
+        """Return a version of :meth:`Rows.remove_next` that also copies the deleted rows."""
+        root, (plain_statement, parameters) = self._graph.root, removal
+        layout, values = self._layout_and_values(root, self._rows.conditions.table, self._copied_columns(root))
+        cache_key = (plain_statement, layout.dumps())
+        if cache_key not in self._rows.built:
+            outcome, deleted_rows = self._rows.build_removal(scope, array(values).label("cells"))
+            self._rows.built[cache_key] = outcome.add_cte(*insert_ctes(layout, deleted_rows))
+        return self._rows.built[cache_key], parameters | part_parameters(self.id, self._new_part(layout))
 
     def finish(self, records: int) -> None:
         """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
@@ -117,6 +127,11 @@ class Archiver:
         jobs = [asdict(job) for job in self._plan.jobs] or None
         batch = {"id": self.id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
+
+    def _copied_columns(self, node: Node) -> list[str] | None:
+        """Return the columns that the jobs need, or None if all are archived."""
+        job_columns = [name for job in self._plan.jobs if job.table == node.table for name in job.columns]
+        return None if self._is_archiving else [*(() if node.path else self._graph.key), *job_columns]
 
     def _copy_originals(self, parameters: dict[str, Any]) -> None:
         """Make a temporary copy of the batch's rows, before the first statement fires triggers that may change them."""

@@ -222,12 +222,12 @@ def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Ro
         for number, row in enumerate(rows, 1):
             records.append(tuple(row[position] for position in layout.record))
             cells = dump_row(row)
-            yield {"number": number, "cells": cells}, len(cells) + _VALUE_OVERHEAD_BYTES * len(row)
+            yield {"1part": part.id, "number": number, "cells": cells}, len(cells) + _VALUE_OVERHEAD_BYTES * len(row)
 
     for page in _paginate(encode()):
-        db.execute(sa.insert(ARCHIVE_ROW).values(**_row_values(part), columns=columns), page)
+        db.execute(sa.insert(ARCHIVE_ROW).values(**_row_values(layout), columns=columns), page)
     if records:
-        db.execute(sa.insert(ARCHIVE_PART), _part_values(archive, part))
+        db.execute(sa.insert(ARCHIVE_PART).values(_part_values(layout)), part_parameters(archive, part))
     return records
 
 
@@ -238,28 +238,42 @@ def write_query(
 
     ``query`` is a SELECT or DELETE that returns each row as the array ``cells``. The rows stay in the database.
     """
-    copied, source = query.cte("redrive_copied"), sa.func.to_regclass(quote_table(part.layout.table))
-
-    def insert(table: sa.Table, constants: dict[str, Any], *conditions: Any, **values: Any) -> sa.CTE:
-        values |= {name: sa.literal(value, table.c[name].type) for name, value in constants.items()}
-        rows = sa.select(*values.values(), sa.select(source).scalar_subquery()).where(*conditions)
-        return sa.insert(table).from_select([*values, "source"], rows).cte()
-
-    row = {"number": sa.func.row_number().over(), "columns": array(part.layout.columns), "cells": copied.c.cells}
-    keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in part.layout.record)).add_cte(
-        insert(ARCHIVE_ROW, _row_values(part), **row),
-        insert(ARCHIVE_PART, _part_values(archive, part), sa.exists().select_from(copied)),
-    )
-    return list(zip(*(column or () for column in db.execute(keys, parameters).one()), strict=True))
+    copied = query.cte("redrive_copied")
+    keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in part.layout.record))
+    result = db.execute(keys.add_cte(*insert_ctes(part.layout, copied)), parameters | part_parameters(archive, part))
+    return list(zip(*(column or () for column in result.one()), strict=True))
 
 
-def _part_values(archive: str, part: StoredPart) -> dict[str, Any]:
-    layout = {"layout": part.layout.dumps(), "table_name": part.layout.table}
-    return {"archive": archive, "position": part.position, "id": part.id, **layout, "data": ""}
+def insert_ctes(layout: Layout, copied: sa.CTE) -> Iterator[sa.CTE]:
+    """Yield the CTEs that store the ``cells`` of ``copied`` as a part. They need :func:`part_parameters`."""
+    source = sa.select(sa.func.to_regclass(quote_table(layout.table))).scalar_subquery()
+    part = {**_part_values(layout), "source": source}
+    row = {**_row_values(layout), "source": source, "columns": array(layout.columns)}
+    row |= {"number": sa.func.row_number().over(), "cells": copied.c.cells}
+    yield sa.insert(ARCHIVE_ROW).from_select(list(row), sa.select(*row.values())).cte()
+    unless_empty = sa.select(*part.values()).where(sa.exists().select_from(copied))
+    yield sa.insert(ARCHIVE_PART).from_select(list(part), unless_empty).cte()
 
 
-def _row_values(part: StoredPart) -> dict[str, Any]:
-    return {"part": part.id, "deleted_from": part.layout.table if part.layout.deleted else None}
+def part_parameters(archive: str, part: StoredPart) -> dict[str, Any]:
+    """Return the bind parameters that identify a new part of the batch ``archive``."""
+    return {"1archive": archive, "1position": part.position, "1part": part.id}
+
+
+def _part_values(layout: Layout) -> dict[str, Any]:
+    return {
+        "archive": sa.bindparam("1archive", type_=TEXT),
+        "position": sa.bindparam("1position", type_=sa.Integer),
+        "id": sa.bindparam("1part", type_=sa.BigInteger),
+        "layout": sa.literal(layout.dumps()),
+        "table_name": sa.literal(layout.table),
+        "data": sa.literal(""),
+    }
+
+
+def _row_values(layout: Layout) -> dict[str, Any]:
+    table = sa.literal(layout.table if layout.deleted else None, TEXT)
+    return {"part": sa.bindparam("1part", type_=sa.BigInteger), "deleted_from": table}
 
 
 def _is_among(db: Connection, part: StoredPart, numbers: Collection[int]) -> ColumnElement[bool]:

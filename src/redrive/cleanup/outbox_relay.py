@@ -28,7 +28,7 @@ class JobQueue(NamedTuple):
     """Enqueues prepared jobs idempotently."""
 
 
-def relay_next(target: SweptDatabase, policies: Collection[str] | None, queue: JobQueue) -> bool:
+def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue) -> bool:
     """Enqueue the jobs of one outbox entry whose handler is registered. Returns whether there was such an entry.
 
     A job that the ledger would reject stays in the outbox, without delaying the others.

@@ -46,10 +46,15 @@ def first_statement(
     """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
     if not rows.graph.single_statement:
         return rows.lock_next_query(scope, limit=size)
-    if tables_for(policy):  # with archive or after_delete, the rows are deleted and recorded separately
+    if not _is_one_statement(rows):
         return rows.next_positions_query(scope, limit=size)
     inner, outer = hmac_keys(secret)
     return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
+
+
+def _is_one_statement(rows: Rows) -> bool:
+    """Return whether the first statement deletes the rows. An archive must first copy the references that it resets."""
+    return rows.graph.single_statement and not (tables_for(rows.policy) and rows.graph.nullified)
 
 
 def remove(
@@ -79,11 +84,11 @@ def _remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
 ) -> RemovedRows:
     """Select and lock the next expired rows, recheck that they are removable, and apply the policy's action."""
-    result = db.execute(*first_statement(db, rows, policy, scope, size, secret))
-    if rows.graph.single_statement and not tables_for(policy):
-        selected_count, last_position, count, keys_digest, expired_count = result.one()
-        return RemovedRows(selected_count, last_position, count, keys_digest or "", due=expired_count)
-    positions = result.all()
+    query = first_statement(db, rows, policy, scope, size, secret)
+    archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
+    if _is_one_statement(rows):
+        return _remove_in_one_statement(db, query, scope, archiver)
+    positions = db.execute(*query).all()
     if not positions:
         return RemovedRows(0, None, 0, "")
     keys, child_count = [row_key(position[1:]) for position in positions], 0
@@ -97,7 +102,6 @@ def _remove(
         if db.execute(*rows.expired_keys_query(scope, keys=keys)).first() is not None:
             raise NotDone
     elif keys:
-        archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
         keys, child_count = _remove_with_children(db, rows, scope, keys, archiver)
         if archiver is not None:
             archiver.finish(len(keys))
@@ -107,6 +111,14 @@ def _remove(
             )  # by one of the application's triggers
             keys = [key for key in keys if key not in reverted_keys]
     return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), child_count)
+
+
+def _remove_in_one_statement(db: Connection, query: Asked, scope: Scope, archiver: Archiver | None) -> RemovedRows:
+    result = db.execute(*(query if archiver is None else archiver.with_copy(query, scope)))
+    selected_count, last_position, count, keys_digest, expired_count = result.one()
+    if archiver is not None:
+        archiver.finish(count)
+    return RemovedRows(selected_count, last_position, count, keys_digest or "", due=expired_count)
 
 
 def _remove_with_children(

@@ -208,12 +208,17 @@ class Rows:
         short batch, the number of expired rows including held ones. The DELETE repeats the conditions on the row's own
         columns, so PostgreSQL re-evaluates them after a concurrent update.
         """
+        return self.build_removal(scope)[0]
+
+    def build_removal(self, scope: Scope, *returning: ColumnElement[Any]) -> tuple[Any, sa.CTE]:
+        """Build the statement of :meth:`remove_next`, and the CTE of its DELETE with the columns ``returning``."""
         (key,) = self._key
         candidates = sa.select(self._age.label("age"), key.label("key")).where(self.is_removable(scope))
         selected_rows = candidates.order_by(*self._order).limit(_LIMIT).cte("chosen")
         keys = sa.func.array(sa.select(selected_rows.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
         recheck = self.is_due(scope), *self.conditions.not_held_conditions(self.graph.root, self._table)
-        deleted_rows = sa.delete(self._table).where(key == sa.any_(keys), *recheck).returning(read(key)).cte("gone")
+        deletion = sa.delete(self._table).where(key == sa.any_(keys), *recheck)
+        deleted_rows = deletion.returning(*_labelled_values(self._key), *returning).cte("gone")
         last_position = sa.select(array([read(selected_rows.c.age), read(selected_rows.c.key)]))
         last_position = last_position.order_by(selected_rows.c.age.desc(), selected_rows.c.key.desc()).limit(1)
         key_text = deleted_rows.c[0].collate("C")
@@ -223,13 +228,14 @@ class Rows:
         digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner_hash)), "hex")
         count = sa.select(sa.func.count()).select_from(selected_rows).scalar_subquery()
         due_count = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope)).scalar_subquery()
-        return sa.select(
+        outcome = sa.select(
             count,
             last_position.scalar_subquery(),
             sa.select(sa.func.count()).select_from(deleted_rows).scalar_subquery(),
             sa.select(digest).select_from(deleted_rows).scalar_subquery(),
             sa.case((count < _LIMIT, due_count)),
         )
+        return outcome, deleted_rows
 
     @cached_property
     def _new_values(self) -> dict[ColumnElement[Any], ColumnElement[Any]]:
