@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tracemalloc
+from pathlib import Path
 
 import pytest
 from tests.cleanup.archive_support import (
@@ -17,6 +18,7 @@ from tests.cleanup.archive_support import (
     tables_showing,
     upkeep,
 )
+from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
@@ -76,6 +78,26 @@ def test_rows_of_an_inheriting_table_are_not_deleted_without_their_own_columns(s
     assert contents(swept) == before
 
 
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite")
+def test_archive_is_exported_reported_and_relayed_without_its_policy(swept: Swept, tmp_path: Path) -> None:
+    swept.make()
+    add_notes(swept, 1)
+    swept.do("ALTER TABLE note ADD body TEXT DEFAULT 'text'")
+    with swept.app(notes=WITH_JOBS) as app:
+        sweep, payloads = run_sweep(app), []
+    with swept.app() as app:
+        assert [row["record"] for row in app.sweeps.export(sweep)] == ["1"]
+        assert [(view.tenant, view.deleted) for view in app.sweeps.tenants(sweep)] == [("acme", 1)]
+        ok("sweep", "report", sweep, "--html", str(tmp_path / "report.html"), env={"REDRIVE_LEDGER": swept.ledger})
+        assert "acme" in (tmp_path / "report.html").read_text()
+        app.handler("forget")(lambda context, payload: payloads.append(payload))
+        end_undo_period(swept)
+        app.run(burst=True)
+        assert (app.sweeps.show(sweep).archive.erased, payloads) == (1, [{"body": "text"}])
+
+
+@pytest.mark.promise("sweep-archive-privacy")
 def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()

@@ -168,7 +168,8 @@ def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Pat
             f"CREATE SUBSCRIPTION warehouse CONNECTION '{publisher.url}' PUBLICATION warehouse"
             " WITH (create_slot = false, copy_data = false)"
         )
-        with application(publisher, notes=NOTES) as app:
+        policy = {**NOTES, "archive": "30d"}
+        with application(publisher, notes=policy) as app:
             with pytest.raises(ConfigError, match="warehouse"):
                 app.sweeps.install()
             migrate(subscriber.url, app.sweeps.install_sql())
@@ -176,9 +177,10 @@ def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Pat
         with server.connect(subscriber.url.rpartition("/")[2]) as db:
             db.execute("ALTER SUBSCRIPTION warehouse REFRESH PUBLICATION")
         publisher.do(ROWS, HOLD, *["UPDATE hold SET note = 1"] * 200)  # enough changes for the batch to merge them
-        assert publisher.sweep(notes=NOTES) == {"acme": "done"}
+        assert publisher.sweep(notes=policy) == {"acme": "done"}
         publisher.do("INSERT INTO note VALUES (3, 'acme', now())")
         until(lambda: subscriber.notes() == [1, 3] and subscriber.count("redrive_receipt"), 60)
         until(lambda: subscriber.count("redrive_guard") == 2 * publisher.count("redrive_guard"), 60)
+        until(lambda: subscriber.count("redrive_archive_row") == 1, 60)
         for database in (publisher, subscriber):
             database.engine.dispose()

@@ -24,7 +24,7 @@ INTERNAL = {
     "operations": "decode_cursor cursor event_payload exceeded_limits find_similar_key",
     "releases": "advance run step",
     "schedules": "rules",
-    "sweeps": "backlogs describe_failure describe_problem policy",
+    "sweeps": "backlogs describe_failure describe_problem find_policy policy",
     "tokens": "authenticate create_portal_link create_sign_in_link sign_in sign_out",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""

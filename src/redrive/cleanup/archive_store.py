@@ -120,7 +120,8 @@ def check_migrated(db: Connection) -> bool:
     columns = live_columns(db, ARCHIVE_PART.name)
     if columns and ("id" not in columns or db.scalar(unmigrated_batch()) is not None):
         message = "the archive in the swept database has the format of an earlier release"
-        raise ConfigError(message, param="cleanup", hint="run: redrive sweep install")
+        hint = "run `redrive sweep install`, with --database if no policy names this database any more"
+        raise ConfigError(message, param="cleanup", hint=hint)
     return bool(columns)
 
 
@@ -141,7 +142,7 @@ def unreadable_error(table: str) -> ConfigError:
     return ConfigError(
         f"this role cannot read the archived rows of {table}, because it cannot read all of that table",
         param="cleanup",
-        hint=f"connect as a role that has SELECT on {table} and bypasses its row-level security",
+        hint=f"connect as a role that can read every column of {table} and bypasses its row-level security",
     )
 
 

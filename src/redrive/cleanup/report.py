@@ -248,7 +248,12 @@ def count_receipts(db: Connection, sweep: str) -> int:
 
 
 def tenant_results(
-    db: Connection, policy: RetentionPolicy, rows: Rows, sweep: str, standing: Standing, after: str | None = None
+    db: Connection,
+    policy: RetentionPolicy | None,
+    rows: Rows | None,
+    sweep: str,
+    standing: Standing,
+    after: str | None = None,
 ) -> Iterator[TenantView]:
     """Yield a sweep's result for each tenant, in partition order, optionally starting ``after`` a tenant.
 
@@ -257,7 +262,7 @@ def tenant_results(
     """
     row, last_number = load_sweep(db, sweep), 0
     # A changed policy would count different rows.
-    countable_rows = rows if policy.may_do(row.subject) else None
+    countable_rows = rows if policy is not None and policy.may_do(row.subject) else None
     if after is not None:
         last_number_query = sa.select(sa.func.max(PARTITION.c.number)).where(
             PARTITION.c.sweep == sweep, PARTITION.c.tenant == after

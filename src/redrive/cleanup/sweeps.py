@@ -92,6 +92,10 @@ class Sweeps:
             raise unknown_policy(name, self._policies)
         return self._policies[name]
 
+    def find_policy(self, name: str) -> RetentionPolicy | None:
+        """Return a policy by name, or None if it is not configured. A sweep can outlive its policy."""
+        return self.policy(name) if name == OWN_RETENTION else self._policies.get(name)
+
     def _cleanup_policy(self, name: str) -> RetentionPolicy:
         """Return a cleanup policy by name. Raises :class:`InvalidInput` for the name reserved for ledger retention."""
         if name == OWN_RETENTION:
@@ -537,9 +541,10 @@ class Sweeps:
                 next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0) :
             ]
             return
-        policy, target = self._policy_and_target(sweep)
+        policy, target = self.find_policy(sweep.partition(":")[0]), self._target_of(sweep)
         with translate_errors(), target.read_transaction(snapshot=True) as db:
-            yield from report.tenant_results(db, policy, target.rows(policy), sweep, self._delivery_state, after)
+            rows = None if policy is None else target.rows(policy)
+            yield from report.tenant_results(db, policy, rows, sweep, self._delivery_state, after)
 
     @translate_errors()
     def describe_failure(self, one: SweepView) -> str | None:

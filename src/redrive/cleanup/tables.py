@@ -101,6 +101,7 @@ PARTITION: Final = Table(
     Column("policy_version", Text),  # used by the last batch
     Column("hold_version", BigInteger),  # seen by the last batch
     UniqueConstraint("sweep", "number"),
+    sa.Index("redrive_partition_tenant", "tenant"),
 )
 """One delivery's share of a sweep. Once ``result`` is set, further attempts do nothing."""
 

@@ -41,7 +41,7 @@ _STATES_BY_URGENCY: Final = ("dead", "running", "waiting", "cancelled", "blocked
 
 
 def report(
-    policy: RetentionPolicy,
+    policy: RetentionPolicy | None,
     view: SweepView,
     tenants: Iterable[TenantView],
     proof: ReceiptVerification | None,
@@ -118,15 +118,17 @@ def _headline(view: SweepView, total: int, disabled_count: int, dead_tenants: li
     return _render_icon("off", "ok"), f"All {total:,} tenants were swept" if total != 1 else "1 tenant was swept"
 
 
-def _summary_text(policy: RetentionPolicy, view: SweepView, held: int) -> str:
+def _summary_text(policy: RetentionPolicy | None, view: SweepView, held: int) -> str:
     duration_text = "" if view.duration_us is None else f" in {format_span(view.duration_us)}"
     if view.policy == OWN_RETENTION:
         kept_text = f" Unresolved dead letters kept: {view.held:,}." if view.held else ""
         deleted_text = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
         return f"{deleted_text} deleted{duration_text}.{kept_text}"
+    held_text = f" {held:,} are under a legal hold and were kept." if held else ""
+    if policy is None:
+        return f"{view.deleted:,} expired rows were swept{duration_text}.{held_text}"
     verb = "deleted" if policy.deletes else "anonymised" if policy.anonymise else "soft-deleted"
     age = "that had expired" if policy.expires or policy.periods else f"older than {_format_days(policy.keep_us)}"
-    held_text = f" {held:,} are under a legal hold and were kept." if held else ""
     return f"{view.deleted:,} rows of {policy.table} {age} were {verb}{duration_text}.{held_text}"
 
 
@@ -146,24 +148,21 @@ def _render_next_step(dead_tenants: list[TenantView]) -> str:
 
 
 def _detail_rows(
-    policy: RetentionPolicy, view: SweepView, proof: ReceiptVerification | None
+    policy: RetentionPolicy | None, view: SweepView, proof: ReceiptVerification | None
 ) -> Iterable[tuple[str, str]]:
     if proof is None:
         yield "Policy", f"the setting <code>retention</code>, version <code>{view.policy_version}</code>"
         yield "Record", "an audit log entry; check it with <code>redrive ledger audit verify</code>"
         return
-    yield (
-        "Policy",
-        f"{escape(policy.table)}, {_format_days(policy.keep_us)}, version <code>{view.policy_version}</code>",
-    )
+    rule = "no longer configured" if policy is None else f"{escape(policy.table)}, {_format_days(policy.keep_us)}"
+    yield "Policy", f"{rule}, version <code>{view.policy_version}</code>"
     yield "Duration", "not finished" if view.duration_us is None else format_span(view.duration_us)
     yield "Cutoff", f"<time>{_format_time(view.cutoff_at)}</time>, set when the sweep began"
     if view.archive is not None:
         yield "Archive", escape("; ".join(view.archive.describe()))
-    yield (
-        "Hold sources",
-        "none" if not policy.all_holds else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",
-    )
+    if policy is not None:
+        sources = escape(", ".join(map(str, policy.all_holds)))
+        yield "Hold sources", f"{sources}, read inside each batch" if sources else "none"
     icon = _render_icon("ok", "yes") if not proof.problems else _render_icon("bad", "dead")
     chain_status = "hash chain intact" if not proof.problems else escape(proof.problems[0])
     yield "Receipts", f"{icon}{proof.receipts:,} batches, {chain_status}"

@@ -220,7 +220,7 @@ def report(
 
         proof = None if view.policy == OWN_RETENTION else sweeps.verify(sweep)
         app = session.app()
-        text = page(app.sweeps.policy(view.policy), view, tenants, proof, app.environment, session.now())
+        text = page(app.sweeps.find_policy(view.policy), view, tenants, proof, app.environment, session.now())
         try:
             html.write_text(text, encoding="utf-8")
         except OSError as exc:

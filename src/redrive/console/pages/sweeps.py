@@ -273,7 +273,8 @@ def show(visit: UserContext) -> Response:
     require_permission(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
-    policy = sweeps.policy(view.policy)
+    policy = sweeps.find_policy(view.policy)
+    verb = "swept" if policy is None else "deleted" if policy.deletes else "updated"
     tenants, query = sorted(sweeps.tenants(view.id), key=_problems_first), TENANT_SEARCH.params(visit)
     totals = {name: sum(getattr(tenant, name) for tenant in tenants) for name in _TOTALS}
     failed_tenant = tenants[0] if tenants and tenants[0].state == "dead" else None
@@ -289,7 +290,7 @@ def show(visit: UserContext) -> Response:
         view=view,
         rule=policy,
         receipts=sweeps.receipts(view.id),
-        headline=_sweep_headline(view, failed_tenant, visit.now, deletes=policy.deletes),
+        headline=_sweep_headline(view, failed_tenant, visit.now, verb=verb),
         page=paginate(visit, f"/sweeps/{view.id}", query, matches),
         query=query,
         search_box=TENANT_SEARCH.box(visit),
@@ -314,10 +315,8 @@ def _problems_first(view: TenantView) -> tuple[int, int, str]:
     return _STATE_ORDER.index(view.state), -view.eligible, view.tenant
 
 
-def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, deletes: bool) -> Headline:
-    rows_text = (
-        f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {'deleted' if deletes else 'updated'}"
-    )
+def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, verb: str) -> Headline:
+    rows_text = f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {verb}"
     held_text = f", {plural(view.held, 'row')} kept under legal hold" if view.held else ""
     if view.cancelled_at is not None:
         title = f"Cancelled by {view.cancelled_by} at {clock(view.cancelled_at, now)}"
