@@ -19,6 +19,7 @@ from tests.support.services.postgres import PostgresServer
 from tests.support.virtual_time import EPOCH_US, VirtualLoop, open_app, run, virtual_time
 
 from redrive import Context, JobSpec, Permanent, Redrive
+from redrive.erasure.engine import TenantEraser
 from redrive.ledger.maintenance.signals import WorkSignal, read_signals
 from redrive.recovery.preview import Selection
 from redrive.worker.heartbeat import Heartbeat
@@ -143,9 +144,11 @@ def test_each_kind_of_maintenance_work_sets_its_signal(database: str) -> None:
         app.run(until_idle=True)
         app.enqueue("job", key="later", delay="1d", pool="reports")
         app.tenant_schedules.set("yearly", tenant="acme", handler="job", cron="@yearly")
+        TenantEraser(app.ledger).start("zenith", actor="ann", reason="account closed")
         expected: set[WorkSignal] = set()
         assert read_signals(app.ledger) == expected
         causes = {
+            WorkSignal.ERASURES: lambda: TenantEraser(app.ledger).run_in_worker("zenith", 0),
             WorkSignal.REPLAYS: lambda: app.plans.create(Selection(), reason="fixed", start=True),
             WorkSignal.POOLS: lambda: app.enqueue("job", key="now", pool="mail"),
             WorkSignal.ORDERING: lambda: app.enqueue("job", key="first", sequence="order"),
