@@ -188,3 +188,59 @@ def test_legal_hold_placed_on_a_parent_during_a_sweep_protects_its_child_rows(
     held = sweep_with_racing_holds(shop, TICKET_HOLDS, "note", kills)
     assert shop.notes() == set(held)
     assert sum(receipt.deleted for receipt in shop.rows("redrive_receipt")) == notes - len(held)
+
+
+def place_holds_on_archive(shop: Shop, notes_by_batch: dict[int, int], stop: threading.Event) -> dict[int, str]:
+    """Hold a note of each batch just ahead of its erasure. Return the notes that were still archived by then."""
+    rng, held, batch = random.Random(0), dict[int, str](), 0
+    while not stop.wait(0.002):
+        with shop.engine.connect().execution_options(reads=True) as db:
+            position = db.scalar(sa.text("SELECT coalesce(max(number), 0) FROM redrive_archive WHERE erased > 0"))
+        if position < batch or (batch := position + rng.randint(1, 2)) not in notes_by_batch:
+            continue
+        note, kind = notes_by_batch[batch], list(TICKET_HOLDS)[len(held) % len(TICKET_HOLDS)]
+        with shop.engine.begin() as db:
+            db.execute(sa.text(TICKET_HOLDS[kind]), {"id": note})
+            if not db.scalar(sa.text("SELECT erased FROM redrive_archive WHERE number = :batch"), {"batch": batch}):
+                held[note] = kind
+                stop.wait(rng.uniform(0, 0.3))  # Let the erasure reach the uncommitted hold.
+    return held
+
+
+@pytest.mark.full
+@pytest.mark.promise("sweep-archive-holds")
+def test_legal_holds_are_respected_while_workers_that_erase_archives_are_killed(shop: Shop) -> None:
+    note = 30 * BATCH
+    shop.add("acme", 200, note)
+    shop.do(*TICKET_SCHEMA)
+    shop.settings(f'{TICKETS}archive = "30d"\n')
+    ok("sweep", "install", "--forget", "notes")
+    ok("sweep", "run", "notes", "--at", AT)
+    ok("worker", "--until-idle")
+    notes_by_batch = {}
+    for batch in sorted(shop.rows("redrive_archive"), key=lambda batch: batch.number):  # the highest ID is the oldest
+        notes_by_batch[batch.number], note = note, note - batch.records
+
+    def count_erased_batches() -> int:
+        return sum(batch.erased > 0 for batch in shop.rows("redrive_archive"))
+
+    expire, stop = "UPDATE redrive_archive SET erase_at = number WHERE erased = 0", threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        placing = pool.submit(place_holds_on_archive, shop, notes_by_batch, stop)
+        try:
+            shop.do(expire)
+            worker = spawn("worker", "--until-idle", cwd=shop.folder)
+            try:
+                until(lambda: count_erased_batches() >= 5 or worker.poll() is not None, 300)
+            finally:
+                worker.kill()
+                worker.communicate()
+            assert 0 < count_erased_batches() < len(notes_by_batch)
+            ok("worker", "--until-idle")
+        finally:
+            stop.set()
+    shop.do(expire)  # ends the killed worker's claim
+    ok("worker", "--until-idle")
+    ok("sweep", "restore", SWEEP, "--reason", "litigation", "--yes")
+    assert shop.notes() == set(placing.result())
+    assert set(placing.result().values()) == set(TICKET_HOLDS)
