@@ -156,6 +156,7 @@ def test_archive_outlives_the_last_policy_and_obeys_its_holds_until_they_are_ret
     swept.do(HOLD_NOTE_1)
     with Redrive(swept.ledger) as app:
         jobs = record_jobs(app)
+        assert ([view.id for view in app.sweeps.latest("notes")], len(list(app.sweeps.tenants(sweep)))) == ([sweep], 2)
         assert app.sweeps.restore(sweep, reason="mistake", tenant="zenith").restored == 1
         assert (expire(swept, app, sweep), jobs, list(app.sweeps.check())) == ([1], [2], [])
         app.sweeps.install(forget=["notes"], actor="ana")

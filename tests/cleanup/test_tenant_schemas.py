@@ -10,7 +10,9 @@ from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, run_sweep, up
 from tests.support.swept_support import HOLDS, POLICY, SCHEMA, Swept
 
 from redrive import Redrive
+from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.batch import process_batch
+from redrive.cleanup.erasure import Eraser
 from redrive.errors import ConfigError
 
 pytestmark = pytest.mark.slow
@@ -166,3 +168,23 @@ def test_unreadable_holds_keep_an_archive_until_they_are_retired(swept_postgres:
         assert [(finding.stops, "--forget acme" in finding.hint) for finding in app.sweeps.check()] == [(True, True)]
         app.sweeps.install(forget=["acme"])
         assert expire(app, sweep) == 0
+
+
+@pytest.mark.full
+def test_search_paths_that_share_an_installation_do_not_mix_their_archives(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    swept.make()
+    for name in ("acme", "zenith"):
+        add_schema(
+            swept,
+            name,
+            "CREATE TABLE line (id INT PRIMARY KEY REFERENCES note ON DELETE CASCADE)",
+            "INSERT INTO line VALUES (1)",
+        )
+    zenith = {**POLICY, "holds": HOLDS, "database": by_search_path(swept, "zenith")["database"]}
+    with swept.app(shared=ARCHIVED, acme=by_search_path(swept, "acme"), zenith=zenith) as app:
+        assert [app.sweeps.show(run_sweep(app, name)).deleted for name in ("acme", "zenith")] == [3, 3]
+        swept.do("INSERT INTO acme.hold VALUES (1, NULL, NULL, NULL)")
+        other_path = app.cleanup_policies.target("zenith")
+        with pytest.raises(ConfigError), other_path.write_transaction() as db:
+            Eraser(app.cleanup_policies.known, other_path).erase(db, db.execute(sa.select(ARCHIVE)).one())

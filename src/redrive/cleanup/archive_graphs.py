@@ -28,7 +28,7 @@ from redrive.cleanup.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.schema import build_graph
-from redrive.cleanup.table_resolution import follow_tables
+from redrive.cleanup.table_resolution import check_search_path, follow_tables
 from redrive.errors import ConfigError
 
 
@@ -55,6 +55,8 @@ def resolve_archive(
     """
     catalog = SchemaCatalog(db)
     records = catalog.policy_records.get(policy.name, [])
+    for record in () if policy.table else records:
+        check_search_path(catalog, record)
     recorded = [
         replace(without_retired_holds(db, record.policy), database=policy.database, peers=policy.peers)
         for record in records

@@ -125,7 +125,7 @@ def _select_candidates(
         is_candidate = archived.key(columns).in_(search_keys.union_all(sa.select(sa.literal_column(ANY_KEY))))
     values = cells_as_json(db, [cell_position(dialect, name) for name in columns])
     query = sa.select(ARCHIVE_ROW.c.part, ARCHIVE_ROW.c.number, values.label("key"))
-    return query.where(is_candidate, ARCHIVE_ROW.c.deleted_from.in_(archived.names))
+    return query.where(is_candidate, archived.is_source(ARCHIVE_ROW.c.deleted_from))
 
 
 def _relink_part(db: Connection, part: StoredPart, link: Sequence[str], references: dict[int, Row]) -> int:

@@ -42,6 +42,7 @@ class ArchivedTable:
     """The archived rows of one table, in all batches. Its statements also find rows that are archived later."""
 
     dialect: Dialect
+    table: str
     names: list[str]
     """The table's present and former names."""
     columns: dict[str, LiveColumn]
@@ -63,6 +64,7 @@ class ArchivedTable:
         parts = [part for name in names for part in _parts_by_layout(db, name)]
         return cls(
             dialect=dialect_of(db),
+            table=table,
             names=sorted(names),
             columns=live_columns(db, table),
             layouts=[layout for part in parts if (layout := Layout.loads(part.layout)).deleted],
@@ -85,7 +87,7 @@ class ArchivedTable:
         for archived_names in self.possible_names(list(values)):
             query = _select_typed(self.dialect, table, types, dict(zip(values, archived_names, strict=True)))
             query = query.add_columns(self.key(archived_names).label(_KEY))
-            row = query.where(ARCHIVE_ROW.c.deleted_from.in_(self.names)).subquery()
+            row = query.where(self.is_source(ARCHIVE_ROW.c.deleted_from)).subquery()
             key = search_key(self.dialect, dict(zip(archived_names, values.values(), strict=True)))
             matches = sa.select(1).where(
                 row.c[_KEY].in_([key] if self.dialect == "postgres" else [key, sa.literal_column(ANY_KEY)]),
@@ -95,6 +97,15 @@ class ArchivedTable:
             # Without the offset, PostgreSQL would plan a join, which cannot use an index behind a security barrier.
             tests.append(sa.exists(matches.correlate_except(row).offset(0)))
         return sa.or_(*tests)
+
+    def is_source(self, name: sa.Column[str]) -> _Test:
+        """Test whether a row or part is from this table, and not from its namesake on another search path."""
+        if self.dialect != "postgres" or "." in self.table:
+            return name.in_(self.names)
+        tables = sa.table("pg_class", sa.column("oid"), sa.column("relname"))
+        is_namesake = tables.c.relname == self.table, tables.c.oid != sa.func.to_regclass(quote_table(self.table))
+        is_other = name.table.c.source.in_(sa.select(tables.c.oid).where(*is_namesake))
+        return sa.and_(name.in_(self.names), is_other.is_not(sa.true()))
 
     def possible_names(self, columns: list[str]) -> list[tuple[str, ...]]:
         """Return the names under which columns may have been archived.
@@ -120,7 +131,7 @@ class ArchivedTable:
 
     def has_hidden_rows(self) -> _Test:
         """Test whether the table has archived rows that the role may not read."""
-        parts = sa.select(ARCHIVE_PART.c.id).where(ARCHIVE_PART.c.table_name.in_(self.names), ~has_visible_rows())
+        parts = sa.select(ARCHIVE_PART.c.id).where(self.is_source(ARCHIVE_PART.c.table_name), ~has_visible_rows())
         return parts.correlate(None).exists()
 
 

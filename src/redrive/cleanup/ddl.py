@@ -49,7 +49,7 @@ class Ddl:
         # A dialect with positional parameters would double each percent sign.
         self._compiler: Any = type(db.dialect)(paramstyle="named")  # type: ignore[call-arg]
         # SQLAlchemy learns how to write a backslash only when it connects.
-        self._compiler._backslash_escapes = getattr(db.dialect, "_backslash_escapes", False)
+        vars(self._compiler)["_backslash_escapes"] = getattr(db.dialect, "_backslash_escapes", False)
         self._metadata = MetaData()
         self.schema = ""
         """The quoted schema of redrive's tables. Empty on SQLite."""

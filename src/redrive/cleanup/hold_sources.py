@@ -214,14 +214,16 @@ class _Sources:
         )
 
     def _is_renamed(self, record: SourceRecord, current: SourceRecord) -> bool:
-        """Return whether a policy's declaration has followed its table to a new name."""
-        former_names = (
-            last_name(table)
-            for installed in self._catalog.policy_records.get(current.policy, ())
-            if (table := installed.policy.table) != current.table_name
+        """Return whether a policy has followed its own table to a new name."""
+        installations = self._catalog.policy_records.get(current.policy, ())
+        tables = [installed.policy.table for installed in installations]
+        return (
+            record.kind == HOLDS
+            and any(record.table_name in (table, ANY_SCHEMA + last_name(table)) for table in tables)
+            and any((policy.name, policy.table) == (current.policy, current.table_name) for policy in self._policies)
+            and self.is_absent(record.table_name)
+            and self._catalog.has_table(current.table_name)
         )
-        was_its_table = record.policy == current.policy or last_name(record.table_name) in former_names
-        return was_its_table and self.is_absent(record.table_name) and self._catalog.has_table(current.table_name)
 
     def _is_in_other_schema(self, record: SourceRecord, tables: Collection[str]) -> bool:
         """Return whether a source's table is, or was last, in a schema that has none of ``tables``."""

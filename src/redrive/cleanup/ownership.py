@@ -72,7 +72,7 @@ class Ownership:
     def declared_children(self, table: str) -> Iterator[TableLink]:
         """Yield the links to a table that any policy declares in ``children``, as far as they fit the schema."""
         for policy, lineage in self._declared_lineages:
-            if self._catalog.overlap((policy, *lineage)[-2].table, table):
+            if self._catalog.overlap(lineage[-2].table if lineage[1:] else policy.table, table):
                 with suppress(ConfigError):  # that policy's own check reports it
                     yield replace(declared_path(self._catalog, policy, lineage)[-1], parent=table)
 

@@ -98,8 +98,8 @@ class _Builder:
         self._altered_tables: list[str] = []
         """Tables whose references the database resets or updates."""
         self._node_count = 0
-        self._resolved: dict[tuple[str, int], Protection] = {}
-        """The results of :meth:`_resolve_hold`, by table and ``id()`` of the hold's declaration."""
+        self._resolved: dict[tuple[object, ...], Protection] = {}
+        """The results of :meth:`_resolve_hold`, which policies with the same options share."""
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
@@ -351,9 +351,10 @@ class _Builder:
 
     def _resolve_hold(self, table: str, declaration: _Declaration) -> Protection:
         """Validate a legal hold source for a table, and resolve the columns and tenant path that match it to rows."""
-        if (table, id(declaration)) in self._resolved:
-            return self._resolved[table, id(declaration)]
         catalog, (policy, lineage, _, holds) = self._catalog, declaration
+        options = (table, holds, lineage, policy.table, policy.key, policy.tenant, policy.age, policy.unit)
+        if options in self._resolved:
+            return self._resolved[options]
         if isinstance(holds, RowHold):
             validation.check_row_hold(catalog, table, holds)
             protection = Protection(holds, (), policy.unit, None)
@@ -363,7 +364,7 @@ class _Builder:
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = self._declared_tenant(declaration)
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
-        return self._resolved.setdefault((table, id(declaration)), protection)
+        return self._resolved.setdefault(options, protection)
 
     def _declared_tenant(self, declaration: _Declaration) -> TenantPath | None:
         """Return the path by which the policy that declares a legal hold finds the tenant of the protected rows."""

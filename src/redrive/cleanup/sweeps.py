@@ -491,13 +491,22 @@ class Sweeps:
             raise InvalidInput("the 'after' parameter must be a sweep ID", param="after") from None
         if policy == OWN_RETENTION:
             return ledger_retention.list_runs(self._ledger(), limit, cursor)
-        if policy is not None:
+        removed_policies = self._known.removed()
+        if policy is not None and policy not in removed_policies:
             self.policy(policy)
         sweeps = [] if policy else ledger_retention.list_runs(self._ledger(), limit, cursor)
         for target, policies in self._policies_by_target():
             names = [candidate.name for candidate in policies if policy in (None, candidate.name)]
             with target.read_transaction() as db:
                 sweeps += listing.read_page(db, names, limit, cursor, self._delivery_state)
+        for name, removed in removed_policies.items():
+            if policy in (None, name):  # check() reports an unreachable database
+                with (
+                    suppress(RedriveError),
+                    translate_errors(),
+                    self._targets.for_policy(removed).read_transaction() as db,
+                ):
+                    sweeps += listing.read_page(db, [name], limit, cursor, self._delivery_state)
         sweeps = [sweep for sweep in sweeps if cursor is None or listing.sort_key(sweep) < cursor]
         return sorted(sweeps, key=listing.sort_key, reverse=True)[:limit]
 

@@ -47,6 +47,15 @@ def check_resolved_tables(catalog: SchemaCatalog, policy: RetentionPolicy) -> No
         )
 
 
+def check_search_path(catalog: SchemaCatalog, record: PolicyRecord) -> None:
+    """Raise :class:`ConfigError` if a policy was installed with another search path, and so for other tables."""
+    for name in named_tables(record.policy):
+        table = record.tables.get(name, name)
+        if table != name and all(schema.name != split_name(table)[0] for schema in catalog.search_path):
+            message = f"policy {record.policy.name} was installed for {table}, which is not on this search path"
+            raise ConfigError(message, param="database", hint="use that policy's database setting")
+
+
 def displaced_tables(catalog: SchemaCatalog, policy: RetentionPolicy) -> dict[str, str]:
     """Return the intended table of each name that resolves to another one, unless the search path was edited."""
     names = [*named_tables(policy), *([policy.periods.table] if policy.periods else [])]
