@@ -357,3 +357,35 @@ def test_records_that_refer_to_each_other_are_restored_from_separate_pages(
         }
         swept.do("DELETE FROM note WHERE id = 4")
         undo.assert_exact()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_restoring_a_tenant_reads_no_other_tenants_batches(swept: Swept) -> None:
+    steps: list[None] = []
+
+    def count_steps(db: Any) -> None:
+        db.connection.driver_connection.set_progress_handler(lambda: steps.append(None), 10)
+
+    def restore_cost(tenant: str) -> int:
+        steps.clear()
+        sa.event.listen(sa.Engine, "begin", count_steps)
+        try:
+            assert undo.restore(tenant=tenant).restored == 1
+        finally:
+            sa.event.remove(sa.Engine, "begin", count_steps)
+        return len(steps)
+
+    with swept_notes(swept, "UPDATE note SET tenant = 'zenith' WHERE id = 2", *TASKS) as undo:
+        cost_among_two = restore_cost("acme")
+        distinct_columns = {
+            "redrive_partition": ("delivery", "number", "tenant"),
+            "redrive_archive": ("id", "number", "tenant"),
+            "redrive_archive_part": ("id", "archive"),
+        }
+        with swept.engine.begin() as db:
+            for table, columns in distinct_columns.items():
+                row = db.exec_driver_sql(f"SELECT * FROM {table}").mappings().all()[-1]
+                copies = [{**row, **dict.fromkeys(columns, number)} for number in range(100, 10_100)]
+                db.execute(sa.table(table, *map(sa.column, row)).insert(), copies)
+        assert restore_cost("zenith") <= 2 * cost_among_two

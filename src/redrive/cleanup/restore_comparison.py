@@ -152,7 +152,7 @@ def _number(text: str) -> Hashable:
     return Decimal(text) if re.fullmatch(r"-?[\d.]+(e[-+]?\d+)?", text) else text
 
 
-def _json_value(value: Any) -> Hashable:
+def _json_value(value: Any) -> Any:
     if isinstance(value, dict):
         return frozenset((name, _json_value(item)) for name, item in value.items())
     return tuple(map(_json_value, value)) if isinstance(value, list) else (type(value), value)
