@@ -92,7 +92,7 @@ def test_policy_check_detects_a_broken_legal_hold_setup_by_inserting_a_trial_hol
     swept.make("TIMESTAMP DEFAULT CURRENT_TIMESTAMP")  # it closes each new case
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        (blocker,) = [finding for finding in app.sweeps.check() if finding.stops]
+        (blocker,) = [finding for finding in app.sweeps.rehearse()[0].findings if finding.stops]
         assert "not protect" in blocker.what
         with pytest.raises(ConfigError, match="not protect"):
             app.sweeps.run("notes")
@@ -114,12 +114,12 @@ def test_policy_check_fills_required_columns_of_its_trial_legal_hold_from_an_exi
         "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
     )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        (finding,) = app.sweeps.check()
+        (finding,) = app.sweeps.rehearse()[0].findings
         assert (finding.stops, "trial hold" in finding.what) == (False, True)
         swept.do(
             "INSERT INTO legal_case VALUES (7)", "INSERT INTO hold VALUES (1, 'acme', 1, 'x', '2020-01-01', 7, NULL)"
         )
-        assert app.sweeps.check() == []
+        assert app.sweeps.rehearse()[0].findings == ()
 
 
 @pytest.mark.promise("retention-check")
@@ -264,5 +264,5 @@ def test_policy_check_reports_a_trigger_that_silently_drops_inserts_into_the_leg
             "CREATE TRIGGER never BEFORE INSERT ON hold FOR EACH ROW EXECUTE FUNCTION never()",
         )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        messages = [finding.what for finding in app.sweeps.check() if "trial" in finding.what]
+        messages = [finding.what for finding in app.sweeps.rehearse()[0].findings if "trial" in finding.what]
     assert ["added no row" in message for message in messages] == [True]

@@ -27,6 +27,11 @@ def blocking_flags(swept: Swept, word: str, **options: Any) -> list[bool]:
         return [finding.stops for finding in app.sweeps.check() if word in finding.what]
 
 
+def fails_rehearsal(swept: Swept, **options: Any) -> bool:
+    with swept.app(notes=NOTES | options) as app:
+        return any(finding.stops for finding in app.sweeps.rehearse()[0].findings)
+
+
 @contextmanager
 def as_other_role(swept: Swept, policy: dict[str, Any]) -> Iterator[Redrive]:
     """Sweep as a role that may use the tables in ``public``, but does not own them."""
@@ -67,7 +72,7 @@ def test_table_in_a_replication_publication_requires_a_replica_identity(swept_po
 def test_policy_check_rejects_tables_with_postgres_on_delete_rewrite_rules(swept_postgres: Swept) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE RULE audit AS ON DELETE TO note DO ALSO INSERT INTO hold (id) VALUES (old.id)")
-    assert blocking_flags(swept, "rules") == [True]
+    assert fails_rehearsal(swept)
     swept.do(
         "DROP RULE audit ON note",
         "CREATE TABLE line (note INTEGER PRIMARY KEY REFERENCES note ON DELETE CASCADE)",
@@ -97,9 +102,9 @@ def test_check_finds_constraints_that_on_delete_set_null_would_violate(swept: Sw
         "CHECK (note IS NOT NULL OR url LIKE 'http%%'))",
         "INSERT INTO line VALUES (1, 'none')",
     )
-    assert blocking_flags(swept, "CHECK") == [True]
-    swept.do("INSERT INTO line VALUES (2, 'https://example.com')")
-    assert blocking_flags(swept, "CHECK") == [False]
+    assert fails_rehearsal(swept)
+    swept.do("UPDATE line SET url = 'https://example.com'")
+    assert not fails_rehearsal(swept)
     swept.do(
         "DROP TABLE line",
         "CREATE UNIQUE INDEX note_tenant ON note (tenant, id)",
@@ -129,7 +134,7 @@ def test_constraints_that_anonymising_violates_are_refused(swept: Swept) -> None
         "ALTER TABLE note ADD handle TEXT",
         "CREATE UNIQUE INDEX note_handle ON note (tenant, handle)",
     )
-    assert blocking_flags(swept, "CHECK", anonymise={"mail": "deleted"}) == [True]
+    assert fails_rehearsal(swept, anonymise={"mail": "deleted"})
     assert blocking_flags(swept, "unique", anonymise={"handle": "deleted"}) == [True]
     assert blocking_flags(swept, "cannot be NULL", anonymise=["tenant"]) == [True]
     assert swept.findings(notes=NOTES | {"anonymise": {"mail": "x@example.com", "handle": None}}) == {}

@@ -252,7 +252,7 @@ def check_sweeps(remote: RemoteCli) -> None:
         remote.shop.add(f"t{number}", 200, 2)
     assert "6 rows of 3 tenants" in remote("sweep", "plan", "notes", "--at", AT).out
     remote.same("sweep", "plan", "notes", "--at", AT)
-    remote.same("retention", "check", "--no-counts")
+    remote.same("retention", "check", "--no-counts", "--rehearse")
     assert [impact["policy"] for impact in remote("retention", "check", "-o", "json").json["impacts"]] == ["notes"]
     remote("sweep", "run", "notes", "--at", AT)
     assert "does not await" in remote("sweep", "confirm", SWEEP, "--reason", "expected", code=6).err

@@ -177,6 +177,7 @@ def cases(world, tenant):
         "sweeps.policy_names": whole_ledger,
         "sweeps.suggest": [{"table": "note", "database": world.shop.url}],
         "sweeps.check": [{}, *policy],
+        "sweeps.rehearse": policy,
         "sweeps.impact": policy,
         "sweeps.plan": [*policy, {"policy": "notes", "after": "acme"}],
         "sweeps.explain": policy,

@@ -286,7 +286,7 @@ def _next_scopes(
     if tenant is not None and position is not None:
         return _split_tenant(db, rows, Scope(tenant, cutoff_at, position))
     scopes: list[Scope] = []
-    tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit)).all()
+    tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit, with_invalid_periods=True)).all()
     for name, has_old_rows, needs_split in tenants:
         if needs_split:
             pieces, cursor = _split_tenant(db, rows, Scope(name, cutoff_at))

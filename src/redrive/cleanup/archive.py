@@ -85,6 +85,7 @@ class Archiver:
             self._copy_originals(parameters)
         if self._is_archiving:
             self._copy_resets(node, table, condition, parameters)
+        self._rows.clear_references(self._db, node, parameters)
         layout, values = self._layout_and_values(node, table, self._copied_columns(node))
         self._refuse_inherited_rows(node.table, table, condition, parameters)
         part, deletion = self._new_part(layout), sa.delete(table).where(condition)

@@ -8,17 +8,21 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive import resolve_jobs, row_key_of
 from redrive.cleanup.archive_tables import tables_for
-from redrive.cleanup.check import PolicyFinding
+from redrive.cleanup.check import PolicyFinding, run_if_permitted
 from redrive.cleanup.graph import Graph
+from redrive.cleanup.hold_check import Problem
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.references import SchemaCatalog
+from redrive.cleanup.restore_rehearsal import restore_privileges, restore_triggers
+from redrive.cleanup.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
+from redrive.cleanup.rows import Rows
 from redrive.cleanup.schema import read_schema
 from redrive.errors import ConfigError
 
 
 def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
-    """Return the problems that stop a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
+    """Return the problems of a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
     if not tables_for(policy):
         return []
     graph, catalog = read_schema(db, policy), SchemaCatalog(db)
@@ -28,10 +32,23 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
             row_key_of(catalog, link)
     except ConfigError as exc:
         return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
-    return [
-        PolicyFinding(policy.name, *problem)
-        for problem in find_missing_privileges(db, _required_privileges(graph, jobs))
-    ]
+    problems = find_missing_privileges(db, _required_privileges(graph, jobs))
+    if policy.archive_us is not None:
+        problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
+    return [PolicyFinding(policy.name, *problem) for problem in problems]
+
+
+def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report the triggers and missing privileges that affect a restore. They do not prevent sweeps."""
+    db, graph = catalog.db, rows.graph
+    deletions = [TableWrite(table=node.table, event="DELETE", columns=()) for node in graph.nodes]
+    for trigger in ApplicationTriggers(db, deletions).fired:
+        hint = "if it deletes rows of another table, add that table to children, so that they are archived"
+        yield False, f"a restore does not undo the changes that {trigger} makes to other rows", hint
+    for trigger in restore_triggers(db, graph):
+        yield False, f"a restore would fire {trigger}", f"when you restore, {CHOICE_HINT}"
+    for _, message, grant in find_missing_privileges(db, restore_privileges(db, graph)):
+        yield False, message, grant
 
 
 def _required_privileges(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[RequiredPrivilege]:

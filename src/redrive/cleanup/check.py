@@ -16,11 +16,13 @@ from redrive.cleanup import privileges, replication
 from redrive.cleanup.columns import expression, julian_day, quote_table, read_column_types, split_name, table_clause
 from redrive.cleanup.graph import Graph, Node, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
-from redrive.cleanup.hold_check import Problem, try_hold
+from redrive.cleanup.hold_check import Problem, SchemaNote, note, try_hold
 from redrive.cleanup.hold_sources import check_hold_sources
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
+from redrive.cleanup.links import nullable_columns
 from redrive.cleanup.obstacles import find_obstacles
+from redrive.cleanup.periods import describe_invalid_periods, find_invalid_periods
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import SchemaCatalog
@@ -38,25 +40,32 @@ _INSUFFICIENT_PRIVILEGE: Final = "42501"
 
 @dataclass(frozen=True, slots=True)
 class PolicyFinding(Record):
-    """An error or a note about a policy's tables."""
+    """An error, warning or note about a policy's tables."""
 
     policy: str
     stops: bool
-    """Whether it must be fixed before a sweep can begin."""
+    """Whether it is an error. An error of a check prevents sweeps, but one that only a sample shows does not."""
     what: str
     hint: str | None = None
+    is_note: bool = False
+    """Whether it only describes how the policy applies to the schema, and needs no action."""
 
 
-def check_policy(db: Connection, policy: RetentionPolicy) -> Iterator[PolicyFinding]:
-    """Yield the errors and notes for a policy."""
+def check_policy(db: Connection, policy: RetentionPolicy, *, read_only: bool = False) -> Iterator[PolicyFinding]:
+    """Yield a policy's errors, warnings and notes. Unless ``read_only``, insert a trial hold and roll it back."""
     try:
-        for problem in _find_problems(db, policy):
-            yield PolicyFinding(policy.name, *problem)
+        for problem in _find_problems(db, policy, read_only=read_only):
+            yield PolicyFinding(policy.name, *problem, is_note=isinstance(problem, SchemaNote))
     except ConfigError as exc:
         yield PolicyFinding(policy.name, True, exc.message, exc.hint)
 
 
-def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def by_severity(findings: Iterable[PolicyFinding]) -> list[PolicyFinding]:
+    """Return the distinct findings: errors, then warnings, then notes."""
+    return sorted(dict.fromkeys(findings), key=lambda finding: (not finding.stops, finding.is_note))
+
+
+def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) -> Iterator[Problem]:
     if warning := short_period(policy):
         yield False, warning, None
     check_installed(db, policy)
@@ -66,8 +75,9 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
     _check_visibility(db, privileges.inspection_privileges(policy))
     rows = Rows.reflect(db, policy)
     catalog = SchemaCatalog(db)
+    _refuse_blob_keys(db, rows)
     yield from _key_problems(catalog, rows.graph)
-    yield from _reference_notes(rows.graph)
+    yield from _reference_notes(catalog, rows.graph)
     yield from _bypassed_policies(rows.graph)
     if missing_privileges := privileges.find_missing_privileges(db, privileges.sweep_privileges(rows.graph)):
         yield from missing_privileges
@@ -75,7 +85,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
     yield from replication.problems(db)
     check_hold_sources(db, policy)
     _check_visibility(db, privileges.count_privileges(rows.graph))
-    yield from _run_if_permitted(index_problems, catalog, rows)
+    yield from run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
         if hold_version(db, guard, "") is None:  # SQLite drops a table's triggers when a migration rebuilds it
             yield False, f"{guard.table} has no guard, so receipts lack its hold version", "run: redrive sweep install"
@@ -88,14 +98,14 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
         _lock_timeout_problems,
     ):
         yield from check(db, policy)
-    hold_problems = try_hold(db, rows, policy)
+    hold_problems = try_hold(db, rows, policy, read_only=read_only)
     yield from hold_problems
     if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
-        for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, find_obstacles):
-            yield from _run_if_permitted(inspect, catalog, rows)
+        for inspect in (_period_problems, past_hold_times, undeclared_holds, polymorphic_problems, find_obstacles):
+            yield from run_if_permitted(inspect, catalog, rows)
 
 
-def _run_if_permitted(
+def run_if_permitted(
     inspect: Callable[[SchemaCatalog, Rows], Iterable[Problem]], catalog: SchemaCatalog, rows: Rows
 ) -> list[Problem]:
     """Run a check that follows foreign keys, which may lead into a schema that the sweeping role has no access to."""
@@ -132,6 +142,28 @@ def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivile
         check_row_security(db, table)
 
 
+def _refuse_blob_keys(db: Connection, rows: Rows) -> None:
+    """Raise :class:`ConfigError` if a key or tenant is a BLOB, which SQLite allows in a column of any type."""
+    if rows.graph.is_postgres:
+        return
+    columns = [("key", rows.conditions.table.c[name]) for name in rows.graph.key]
+    columns += [("tenant", rows.conditions.tenant_column())] if rows.graph.tenant else []
+    for option, column in columns:
+        if db.scalar(sa.select(sa.exists().where(column >= b""))):  # BLOBs sort last, so an index finds them
+            message = f"{column.table}.{column.name} contains BLOB values, which are not supported as a {option}"
+            raise ConfigError(message, param=option, hint=f"set {option} to a column that contains text or numbers")
+
+
+def _period_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report the tenants whose own retention period is invalid."""
+    if (periods := rows.policy.periods) and (tenants := find_invalid_periods(catalog.db, rows.graph)):
+        hint = (
+            f'set {periods.table}.{periods.keep} to a number in the unit "{periods.unit}", or to NULL for the default; '
+            "to convert text such as 720h, use a generated column"
+        )
+        yield False, describe_invalid_periods(tenants), hint
+
+
 def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report a key that does not identify one row."""
     db, swept_table = catalog.db, graph.policy.table
@@ -153,24 +185,23 @@ def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
             yield True, f"{swept_table}.{name} is in the key but can be NULL, and such rows could not be removed", hint
 
 
-def _reference_notes(graph: Graph) -> Iterator[Problem]:
+def _reference_notes(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Describe the effects of foreign keys, and of the policies of child tables."""
     for node in graph.nodes:
         if not node.declared:
-            yield False, f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE", None
+            yield note(f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE")
         if reasons := _child_keep_reasons(node):
-            yield (
-                False,
+            yield note(
                 f"a row of {graph.root.table} stays while one of its rows in {node.table} {', or '.join(reasons)}",
                 f'to delete those rows too, add "{node.table}" to the delete_unexpired of {graph.policy.name}',
             )
         for reference in node.references:
             name = f"{reference.link.table}.{', '.join(reference.link.columns)}"
-            yield False, f"a row of {node.table} stays while {name} refers to it", _unblock_hint(reference)
+            yield note(f"a row of {node.table} stays while {name} refers to it", _unblock_hint(catalog, reference))
     for inherited in graph.inherited_holds:
-        yield False, str(inherited), None
+        yield note(str(inherited))
     for link in graph.nullified:
-        yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
+        yield note(f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted")
 
 
 def _child_keep_reasons(node: Node) -> list[str]:
@@ -184,15 +215,22 @@ def _child_keep_reasons(node: Node) -> list[str]:
     return reasons
 
 
-def _unblock_hint(reference: Reference) -> str | None:
+def _unblock_hint(catalog: SchemaCatalog, reference: Reference) -> str | None:
     """Suggest a schema or policy change that lets a sweep delete rows that another table still refers to."""
     link = reference.link
     if reference.is_hold:
         return "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
+    column = json.dumps(link.columns if link.columns[1:] else link.columns[0])
+    child = f'table = "{link.table}", column = {column}'
+    is_shared_key = (link.table, link.columns) == (link.parent, link.referred)
+    if not is_shared_key and nullable_columns(catalog, link.table, link.columns):
+        return (
+            f'to clear the reference, add {{ {child}, action = "set_null" }} to the children of {link.parent}; '
+            "without action, the referring rows are deleted"
+        )
     if reference.unless or link.table == link.parent:
         return None
-    column = json.dumps(link.columns if link.columns[1:] else link.columns[0])
-    return f'to delete both, add {{ table = "{link.table}", column = {column} }} to the children of {link.parent}'
+    return f"to delete both, add {{ {child} }} to the children of {link.parent}"
 
 
 def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -214,11 +252,11 @@ def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator
 def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     age = read_column_types(db, policy.table).get(policy.age)  # None for an expression
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
-        yield False, f"{policy.table}.{policy.age} has no time zone: it is read as UTC", None
+        yield note(f"{policy.table}.{policy.age} has no time zone: it is read as UTC")
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
-            yield False, f"rows without {policy.table}.{column['name']} never expire", None
+            yield note(f"rows without {policy.table}.{column['name']} never expire")
 
 
 def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -229,7 +267,7 @@ def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Probl
     name, column_type = f"{holds.table}.{holds.released}", read_column_types(db, holds.table)[holds.released]
     if db.dialect.name == "postgresql":
         if isinstance(column_type, sa.DateTime) and not column_type.timezone:
-            yield False, f"{name} has no time zone: it is read as UTC", None
+            yield note(f"{name} has no time zone: it is read as UTC")
         return
     released = table_clause(holds.table, {holds.released: NullType()}).c[holds.released]
     if db.scalar(sa.select(sa.exists().where(sa.func.typeof(released) == "text", julian_day(released).is_(None)))):

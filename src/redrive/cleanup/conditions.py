@@ -29,7 +29,8 @@ from redrive.cleanup.columns import (
 from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
 from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
-from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, Holds, RowHold, Tenants, last_name
+from redrive.cleanup.periods import period_cutoff
+from redrive.cleanup.policy import Holds, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, is_at_or_after, is_before, is_not_true
 from redrive.process.shared_objects import create_dicts
 
@@ -254,19 +255,13 @@ class Conditions:
     ) -> ColumnElement[int]:
         """Build the SQL expression for the time before which a tenant's rows have expired.
 
-        It is ``default`` if the tenant has no retention period of its own, and 0 if that period is invalid.
+        It is ``default`` if the tenant has no period of its own, and ``INVALID_CUTOFF`` if that period is invalid.
         """
         if periods is None or periods.keep is None:
             return default
         tenants = self._graph.table(periods.table).alias()
         name, period = tenants.c[periods.column], tenants.c[periods.keep]
-        text = sa.cast(period, TEXT)
-        is_number = text.regexp_match(r"^[0-9]{1,12}(\.[0-9]{1,20})?$")
-        period_us = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _bigint(PERIOD_UNITS[periods.unit])
-        is_usable = period_us.between(_bigint(MIN_RETENTION), AS_OF)
-        cutoff = sa.case(
-            (period.is_(None), default), (is_usable, AS_OF - sa.cast(func.round(period_us), sa.BigInteger())), else_=0
-        )
+        cutoff = sa.case((period.is_(None), default), else_=period_cutoff(period, periods.unit, AS_OF))
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
         matches = (columns_equal(name, tenant), normalized_id_sql(name) == normalized_id_sql(tenant))

@@ -39,6 +39,8 @@ class TableLink:
     """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
     as_text: tuple[str, ...] = field(default=(), compare=False)
     """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
+    cleared: tuple[str, ...] = field(default=(), compare=False)
+    """The ``columns`` that a batch sets to NULL before it deletes the parent row, for a ``set_null`` child."""
 
     @property
     def pairs(self) -> list[tuple[str, str]]:
@@ -136,7 +138,7 @@ class Reference:
     deferred: bool = False
     """Whether the database checks it at commit, so that the order of deletions does not matter."""
     unless: list[Node] = field(default_factory=list)
-    """Nodes that are deleted early enough. Their rows do not block the root row that they are deleted with."""
+    """Nodes that are deleted or cleared early enough. Their rows do not block the root row that they belong to."""
 
 
 @dataclass(eq=False, slots=True)
@@ -157,6 +159,8 @@ class Node:
     """Rows that can be held, and whose reference to this node the database would reset or update."""
     incoming: list[TableLink] = field(default_factory=list)
     """The foreign keys and declared children by which an archived row can refer to a deleted row."""
+    set_null: list[Node] = field(default_factory=list)
+    """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
 
     @property
     def can_be_held(self) -> bool:
@@ -206,7 +210,7 @@ class Graph:
     deletion_order: list[Node]
     """The nodes below the root, in an order that satisfies their foreign keys."""
     nullified: list[TableLink]
-    """Foreign keys that the database resets when a row is deleted."""
+    """References that are reset when a row is deleted, by the database or for a ``set_null`` child."""
     types: Mapping[str, Types]
     is_postgres: bool
     expression_types: Mapping[tuple[str, str], TypeEngine[Any]] = field(default_factory=dict)
@@ -318,7 +322,13 @@ class Graph:
         return [
             node
             for node in self.affected_nodes[1:]
-            if node.can_be_held or node.retentions or node.references or node.children or node.altered or node in exempt
+            if node.can_be_held
+            or node.retentions
+            or node.references
+            or node.children
+            or node.altered
+            or node.set_null
+            or node in exempt
         ]
 
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
@@ -344,6 +354,7 @@ class Graph:
         )
         has_links = (
             root.children
+            or root.set_null
             or any(not reference.is_hold for reference in root.references)
             or (self.tenant and self.tenant.links)
         )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import secrets
 import uuid
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, func, or_
@@ -31,10 +31,23 @@ Problem = tuple[bool, str, str | None]
 """Whether the problem prevents sweeps, its description, and a hint."""
 
 
-def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Problem]:
+class SchemaNote(NamedTuple):
+    """A :data:`Problem` that only describes how a policy applies to the schema, and needs no action."""
+
+    stops: bool
+    what: str
+    hint: str | None
+
+
+def note(what: str, hint: str | None = None) -> SchemaNote:
+    """Build a finding that ``sweep check`` prints only on request."""
+    return SchemaNote(stops=False, what=what, hint=hint)
+
+
+def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy, *, read_only: bool = False) -> list[Problem]:
     """Test that the policy's legal hold tables protect rows. Leaves the database unchanged.
 
-    Returns each problem as (whether it prevents sweeps, description, hint).
+    ``read_only`` omits the trial hold. Returns each problem as (whether it prevents sweeps, description, hint).
     """
     sources: dict[Holds, Protection] = {}
     for protection in rows.graph.root.protections:
@@ -53,7 +66,7 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Proble
             raise  # another transaction's lock is not the policy's fault
         hint = "check the role's privileges, the where options, and the types of the compared columns"
         return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
-    for holds, protection in sources.items():
+    for holds, protection in () if read_only else sources.items():
         if free_row is not None and holds.where is None:  # a row that satisfies arbitrary SQL cannot be generated
             problems += _test_trial_hold(db, rows, holds, protection, *free_row)
     return problems

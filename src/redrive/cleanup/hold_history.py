@@ -28,7 +28,7 @@ UNCONFIRMED: Final = "?"
 _OPTIONS: Final = "(?:table|column|where)="
 _NEXT_SOURCE: Final = re.compile(rf" (holds|also \S+) (?={_OPTIONS})")
 _END_OF_SOURCES: Final = re.compile(
-    r"$| (?:where|delete_unexpired|periods|function|anonymise|soft_delete|archive|after_delete)(?: |$)"
+    r"$| (?:where|delete_unexpired|set_null|periods|function|anonymise|soft_delete|archive|after_delete)(?: |$)"
 )
 _RELATED_SOURCE: Final = re.compile(
     rf"(?P<table>[^ (]+)(?:\((?P<columns>.*?)\) owned by (?P<owner>\S+)| \S+)?? (?P<definition>{_OPTIONS}.*)", re.DOTALL

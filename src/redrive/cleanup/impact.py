@@ -13,6 +13,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.conditions import Test
 from redrive.cleanup.custom_partitions import CHUNK_SIZE
+from redrive.cleanup.periods import find_invalid_periods
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
@@ -72,6 +73,8 @@ class Impact(Record):
     """Whether the policy has a ``divide`` function, which may leave out some of the counted rows."""
     archive_us: int | None = None
     """How long deleted rows stay in the archive before they are finally erased. None if they are erased at once."""
+    invalid_period_tenants: tuple[str, ...] = ()
+    """Tenants whose rows never expire, because their period is not a number or is under one hour."""
 
 
 def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
@@ -99,6 +102,7 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         max_share=policy.max_share,
         over_limit=f"the sweep would {action} {excess}, but max_share is {max_share * 100:g}%" if excess else None,
         warning=short_period(policy),
+        invalid_period_tenants=find_invalid_periods(db, rows.graph),
     )
 
 

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.columns import condition, split_name, table_clause
-from redrive.cleanup.hold_check import FAR_FUTURE, PLACEHOLDER_TENANT, Problem
+from redrive.cleanup.hold_check import FAR_FUTURE, PLACEHOLDER_TENANT, Problem, note
 from redrive.cleanup.holds import open_holds
 from redrive.cleanup.planner import EXPRESSION, Planner, Search
 from redrive.cleanup.policy import Holds, as_tuple
@@ -47,7 +47,7 @@ def index_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     for missing in missing_indexes(catalog, rows):
         message = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
         advice, is_fatal = "create it", False
-        if _is_small(catalog.db, missing.partitions):
+        if is_small := _is_small(catalog.db, missing.partitions):
             message += f", which is acceptable below {SMALL_TABLE_ROWS:,} rows"
         elif missing.effect:
             message += f", so {missing.effect}"
@@ -57,7 +57,8 @@ def index_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
                 advice = "set allow_scans = true to sweep anyway, or create it"
         if catalog.is_partitioned(missing.table):
             advice += " (to avoid blocking writes, first create it CONCURRENTLY on each partition)"
-        yield is_fatal, message, f"{advice}: {missing.fix}"
+        hint = f"{advice}: {missing.fix}"
+        yield note(message, hint) if is_small else (is_fatal, message, hint)
 
 
 def missing_indexes(catalog: SchemaCatalog, rows: Rows) -> list[MissingIndex]:

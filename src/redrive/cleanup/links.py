@@ -34,6 +34,32 @@ def declared_path(catalog: SchemaCatalog, policy: RetentionPolicy, lineage: Sequ
     return tuple(path)
 
 
+def set_null_link(catalog: SchemaCatalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> TableLink:
+    """Return the link of the ``set_null`` child that ends ``lineage``. Raises :class:`ConfigError` if it is NOT NULL.
+
+    A composite reference keeps its required columns and its tenant.
+    """
+    link = declared_path(catalog, policy, lineage)[-1]
+    columns = [column for column, referred in link.pairs if policy.tenant not in (column, referred)] or link.columns
+    if cleared := nullable_columns(catalog, link.table, columns):
+        return replace(link, cleared=cleared)
+    message = f'{link.table}.{", ".join(link.columns)} cannot be NULL, but its action is "set_null"'
+    raise ConfigError(message, param="children", hint="make the column nullable, or remove action to delete its rows")
+
+
+def nullable_columns(catalog: SchemaCatalog, table: str, columns: Sequence[str]) -> tuple[str, ...]:
+    """Return the ``columns`` that may be set to NULL."""
+    required = {*catalog.not_null_columns(table), *catalog.primary_key(table)}
+    return tuple(column for column in columns if column not in required)
+
+
+def set_null_links(catalog: SchemaCatalog, policy: RetentionPolicy) -> Iterator[TableLink]:
+    """Yield the links of a policy's ``set_null`` children, at any depth."""
+    for lineage in ((), *lineages(policy.children)):
+        for child in (lineage[-1] if lineage else policy).set_null:
+            yield set_null_link(catalog, policy, (*lineage, child))
+
+
 def _child_link(
     catalog: SchemaCatalog, parent: str, key: tuple[str, ...], child: Child, siblings: Sequence[Child]
 ) -> TableLink:

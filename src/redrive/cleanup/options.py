@@ -89,6 +89,7 @@ def _read_policy(name: str, table: object) -> RetentionPolicy:
     for option, hint in _REQUIRED_OPTIONS.items():
         if option not in options:
             raise InvalidInput(f"{option} is missing", param=option, hint=hint)
+    options |= options.pop("children", {})
     sources = options.pop("holds")
     first_hold_table = next((source for source in sources if isinstance(source, Holds)), None)
     other_holds = tuple(source for source in sources if source is not first_hold_table)
@@ -107,7 +108,11 @@ def _check_combination(policy: RetentionPolicy) -> None:
                 raise InvalidInput(
                     f"{action} cannot be combined with {other_action}", param=action, hint="remove one of them"
                 )
-    for option, value in (("archive", policy.archive_us), ("after_delete", policy.after_delete or None)):
+    for option, value in (
+        ("archive", policy.archive_us),
+        ("after_delete", policy.after_delete or None),
+        ("set_null", policy.set_null or None),
+    ):
         for action in ("function", "anonymise", "soft_delete"):
             if value is not None and getattr(policy, action):
                 hint = f"{option} applies only to rows that redrive deletes; remove one of the two options"
@@ -159,13 +164,25 @@ def _read_hold(raw: object, option: str) -> Holds | RowHold:
     )
 
 
-def _read_children(raw: object, option: str) -> tuple[Child, ...]:
+def _read_children(raw: object, option: str) -> dict[str, tuple[Child, ...]]:
+    """Parse a list of children, and divide it by action into its parent's ``children`` and ``set_null``."""
     if not isinstance(raw, list | tuple) or not all(_has_options(entry, "table", "column") for entry in raw):
         hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
         raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
     readers: dict[str, Reader] = {"table": _read_identifier, "column": _read_columns, "where": _read_condition}
-    readers |= {"holds": _read_holds, "children": _read_children}
-    return tuple(Child(**_read_options(entry, readers, option)) for entry in raw)
+    readers |= {"holds": _read_holds, "children": _read_children, "action": one_of(("delete", "set_null"))}
+    by_action: dict[str, list[Child]] = {"delete": [], "set_null": []}
+    for entry in raw:
+        options = _read_options(entry, readers, option)
+        action = options.pop("action", "delete")
+        options |= options.pop("children", {})
+        child = Child(**options)
+        if action == "set_null" and (child.holds or child.children or child.set_null):
+            message = f'the child {child.table} has action = "set_null", so it cannot have holds or children'
+            hint = f"declare its holds in a policy for {child.table}, which may have enabled = false"
+            raise InvalidInput(message, param="children", hint=hint if child.holds else "remove its children")
+        by_action[action].append(child)
+    return {"children": tuple(by_action["delete"]), "set_null": tuple(by_action["set_null"])}
 
 
 def _has_options(raw: object, *options: str) -> bool:
@@ -348,7 +365,8 @@ OPTIONS: Final = options_of(
         _read_share, 'Largest share of a table that a sweep may delete without confirmation, such as ``"20%"``.'
     ),
     children=Option(
-        _read_children, "[Tables whose rows are deleted with the row](sweeps.md#children-and-foreign-keys)."
+        _read_children,
+        "[Tables](sweeps.md#children-and-foreign-keys) whose referring rows are deleted too, or set to NULL.",
     ),
     anonymise=Option(_read_anonymise, "Columns to overwrite instead of deleting the row."),
     function=Option(_read_function, "Python only: a [function](sweeps.md#custom-functions) that removes the rows."),

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.cleanup.graph import Node, OwnerStep, TableLink
-from redrive.cleanup.links import declared_path, lineages
+from redrive.cleanup.links import declared_path, lineages, set_null_links
 from redrive.cleanup.policy import RetentionPolicy, as_tuple
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.validation import check_columns
@@ -23,7 +23,7 @@ MAX_STEPS: Final = 2000
 
 
 class Ownership:
-    """The ownership links between tables, without those that ``policy`` lists in ``not_owned_by``."""
+    """The ownership links between tables, without those that ``policy`` lists in ``not_owned_by`` or sets to NULL."""
 
     def __init__(
         self,
@@ -46,6 +46,7 @@ class Ownership:
             table, _, column = name.rpartition(".")
             check_columns(catalog, table or policy.table, column)
             self._excluded_columns.append((table or policy.table, column))
+        self._set_null_links = [link for link in set_null_links(catalog, policy) if link.where in (None, "true")]
         self._links: dict[str, dict[TableLink, bool]] = {}
         """Cache of each table's links to its parents, with whether deleting the parent deletes the row."""
         self._inherits_holds: dict[str, bool] = {}
@@ -156,4 +157,7 @@ class Ownership:
         return any(
             column in link.columns and self._catalog.overlap(table, link.table)
             for table, column in self._excluded_columns
+        ) or any(
+            link.table in self._catalog.parts(cleared.table) and self._is_same_link(link, cleared)
+            for cleared in self._set_null_links
         )

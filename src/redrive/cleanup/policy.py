@@ -122,6 +122,8 @@ class Child:
     where: str | None = None
     holds: tuple[Holds | RowHold, ...] = ()
     children: tuple[Child, ...] = ()
+    set_null: tuple[Child, ...] = ()
+    """Tables whose rows stay, and whose ``column`` is set to NULL when this table's row is deleted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +228,8 @@ class RetentionPolicy:
     """Child tables whose rows are deleted with their parent even if their own policies would keep them for longer."""
     allow_scans: bool = False
     """Whether sweeps may run although a large table lacks an index."""
+    set_null: tuple[Child, ...] = ()
+    """The children with ``action = "set_null"``, whose rows stay. They are not listed in ``children``."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -296,6 +300,7 @@ class RetentionPolicy:
             parts += ["where", _escaped(self.where)]
         if self.delete_unexpired:
             parts += ["delete_unexpired", *sorted(self.delete_unexpired)]
+        parts += sorted(_set_null_terms(self))  # a worker with another policy might delete those rows
         if self.periods is not None:
             parts += ["periods", format_terms(self.periods)]
         if self.function is not None:
@@ -323,6 +328,14 @@ class RetentionPolicy:
         )
         stored_holds = [term for term in stored_holds if not term.startswith(REFLECTED)]
         return current_subject == stored_subject and set(stored_holds) <= set(current_holds)
+
+
+def _set_null_terms(parent: RetentionPolicy | Child) -> Iterable[str]:
+    """Describe the references that a policy clears, at any depth."""
+    for child in parent.set_null:
+        yield _escaped(f"set_null {child.table}({','.join(as_tuple(child.column))}) {child.where or '-'}")
+    for child in parent.children:
+        yield from _set_null_terms(child)
 
 
 def format_terms(options: Holds | RowHold | Tenants) -> str:
@@ -381,7 +394,7 @@ _UNVERSIONED: Final = frozenset(
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
-    | {"not_owned_by", "delete_unexpired"}
+    | {"not_owned_by", "delete_unexpired", "set_null"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans"}
 )
 

@@ -66,14 +66,14 @@ def named_tables(owner: RetentionPolicy | Child) -> Iterator[str]:
     yield owner.table
     sources = owner.holds if isinstance(owner, Child) else owner.all_holds
     yield from (holds.table for holds in sources if isinstance(holds, Holds))
-    for child in owner.children:
+    for child in (*owner.children, *owner.set_null):
         yield from named_tables(child)
 
 
 def build_record(graph: Graph) -> PolicyRecord:
     """Return the record of a resolved policy."""
     policy = graph.policy
-    options = ("key", "tenant", "age", "unit", "holds", "extra_holds", "not_owned_by", "archive_us")
+    options = ("key", "tenant", "age", "unit", "holds", "extra_holds", "not_owned_by", "set_null", "archive_us")
     recorded_policy = replace(
         blank_policy(policy.name, policy.table),
         children=tuple(replace(child, sources=()) for child in policy.children),

@@ -39,7 +39,7 @@ def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem
     This happens with a polymorphic reference, such as ``object_id`` with ``object_type``, if the policy matches the ID
     but does not filter by the type column.
     """
-    for link in dict.fromkeys(node.path[-1] for node in rows.graph.nodes[1:]):
+    for link in dict.fromkeys((*(node.path[-1] for node in rows.graph.nodes[1:]), *rows.graph.nullified)):
         where = (link.where or "").lower()
         if link.enforced or where == "true":
             continue

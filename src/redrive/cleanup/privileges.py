@@ -44,7 +44,7 @@ def inspection_privileges(owner: RetentionPolicy | Child) -> Iterator[RequiredPr
     for holds in owner.holds if isinstance(owner, Child) else owner.all_holds:
         if isinstance(holds, Holds):
             yield RequiredPrivilege(holds.table, "SELECT", "read legal holds")
-    for child in owner.children:
+    for child in (*owner.children, *owner.set_null):
         yield from inspection_privileges(child)
 
 
@@ -81,6 +81,10 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
         yield RequiredPrivilege(policy.table, "DELETE", "delete expired rows")
     if policy.function is None:
         yield from (RequiredPrivilege(node.table, "DELETE", "delete child rows") for node in graph.deletion_order)
+    for link in graph.nullified:
+        if link.cleared:
+            yield RequiredPrivilege(link.table, "SELECT", "clear references", link.columns)
+            yield RequiredPrivilege(link.table, "UPDATE", "clear references", link.cleared)
     yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
     for table in (SWEEP, PARTITION):
         yield from (

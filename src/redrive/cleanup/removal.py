@@ -128,13 +128,15 @@ def _remove_with_children(
 
     If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
     """
-    if not rows.child_deletions and not (archiver and rows.graph.nullified):
+    if not (rows.child_deletions or rows.graph.root.set_null or (archiver and rows.graph.nullified)):
         return _remove_roots(db, rows, scope, keys, archiver), 0
     while keys:
         with db.begin_nested() as savepoint:
             parameters = rows.parameters(scope, keys)
             deletions = zip(rows.graph.deletion_order, rows.child_deletions, strict=True)
-            child_count = sum(_delete_rows(db, node, deletion, parameters, archiver) for node, deletion in deletions)
+            child_count = sum(
+                _delete_rows(db, rows, node, deletion, parameters, archiver) for node, deletion in deletions
+            )
             removed_keys = _remove_roots(db, rows, scope, keys, archiver)
             if len(removed_keys) >= len(keys):
                 return removed_keys, child_count
@@ -147,6 +149,7 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
     """Apply the policy's action to ``keys`` in the swept table, archiving if needed. Return the affected keys."""
     action, parameters = rows.remove(scope, keys=keys)
     if archiver is None:
+        rows.clear_references(db, rows.graph.root, parameters)
         return _fetch_keys(db, (action, parameters))
     if rows.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
         action = action.where(*rows.conditions.not_held_conditions(rows.graph.root, action.table))
@@ -154,10 +157,11 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
 
 
 def _delete_rows(
-    db: Connection, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
+    db: Connection, rows: Rows, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
 ) -> int:
     if archiver is not None and archiver.copies(node):
         return len(archiver.delete(node, deletion, parameters))
+    rows.clear_references(db, node, parameters)
     if db.dialect.name == "postgresql":
         return db.execute(deletion, parameters).rowcount
     # SQLite's row count omits the rows that a cascade within the table reaches first.

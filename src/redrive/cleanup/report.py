@@ -14,11 +14,13 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive_report import ArchiveView
 from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chain_digest
+from redrive.cleanup.periods import INVALID_CUTOFF, INVALID_PERIOD, describe_invalid_periods
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP
 from redrive.errors import NotFound
 from redrive.ledger.records import Record
+from redrive.process.shared_objects import create_dicts
 
 PAGE_SIZE: Final = 1000
 _MAX_EXAMINED: Final = 20
@@ -40,6 +42,7 @@ Standing = Callable[[str], str]
 """Returns the state of a delivery on the ledger."""
 _UNFINISHED: Final = (None, *RESUMABLE)
 """Results of partitions that may have left deletable rows. None means that the partition has not ended."""
+_HAS_INVALID_PERIOD: Final = sa.cast(PARTITION.c.bounds["cutoff_at"].as_string(), sa.BigInteger()) == INVALID_CUTOFF
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +84,14 @@ class SweepView(Record):
     """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
     archive: ArchiveView | None = None
     """The sweep's archived rows and when they are finally erased. None if it has no archive and no pending jobs."""
+    invalid_periods: int = 0
+    """Tenants that were not swept, because their period is not a number or is under one hour."""
 
     @property
     def is_whole(self) -> bool:
         """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
-        return self.ended_at is not None and self.cancelled_at is None and not self.disabled and not self.blocked
+        has_rows_left = self.disabled or self.blocked or self.invalid_periods
+        return self.ended_at is not None and self.cancelled_at is None and not has_rows_left
 
     @property
     def open(self) -> int:
@@ -99,8 +105,9 @@ class TenantView(Record):
 
     tenant: str
     state: str
-    """``done``; ``blocked`` if rows of other tables prevented deletions; ``empty``, ``gone``, ``held``, ``narrowed``,
-    ``disabled`` or ``cancelled`` if there was nothing to do; or ``waiting``, ``running`` or ``dead`` if unfinished.
+    """``done``; ``blocked`` if rows of other tables or an invalid period prevented deletions; ``empty``, ``gone``,
+    ``held``, ``narrowed``, ``disabled`` or ``cancelled`` if there was nothing to do; or ``waiting``, ``running`` or
+    ``dead`` if unfinished.
     """
     eligible: int
     deleted: int
@@ -109,7 +116,7 @@ class TenantView(Record):
     remaining: int
     """Expired rows that are neither deleted nor held."""
     problem: str | None
-    """The last attempt's error, or the tables that block rows."""
+    """The last attempt's error, or the reason why rows are blocked."""
     delivery: str
     """The delivery that determines ``state``."""
     failed: int = 0
@@ -166,13 +173,14 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         partition_columns.narrowed,
         BLOCKED,
     )
-    sums = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
+    sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
+    sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
     disabled_count = sa.func.count().filter(partition_columns.result == PartitionResult.DISABLED)
     counts = sa.select(
         sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
     )
     last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
-    deleted, children, held, narrowed, blocked = map(int, totals)
+    deleted, children, held, narrowed, blocked, invalid_periods = map(int, totals)
     ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
     duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
@@ -180,7 +188,16 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
     cancellation = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
     row_counts = (deleted, children, held, narrowed)
     summary = SweepView(
-        *start, ended_at, *cancellation, row.partitions, done_count, *row_counts, duration_us, disabled, blocked
+        *start,
+        ended_at,
+        *cancellation,
+        row.partitions,
+        done_count,
+        *row_counts,
+        duration_us,
+        disabled,
+        blocked,
+        invalid_periods=invalid_periods,
     )
     if awaits_confirmation(row):
         return replace(
@@ -201,8 +218,14 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
         )
         if first_failing := db.execute(failing_query.order_by(columns.number).limit(1)).first():
             return f"{first_failing.tenant}: {first_failing.problem}"
-    if not sweep.blocked:
-        return None
+    problems = [_describe_blocked_rows(db, sweep)] if sweep.blocked else []
+    if sweep.invalid_periods:
+        tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == sweep.id, _HAS_INVALID_PERIOD)
+        problems.append(describe_invalid_periods(sorted(db.scalars(tenants.distinct()))))
+    return "; ".join(problems) or None
+
+
+def _describe_blocked_rows(db: Connection, sweep: SweepView) -> str:
     blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE_SIZE)
     tables = sorted({table for bounds in db.scalars(blocked_query) for table in bounds["blocked_by"]})
     return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
@@ -217,7 +240,9 @@ def last_complete(db: Connection, policy: str) -> int | None:
 def latest_complete(db: Connection, policy: str) -> Any:
     """Return the row of a policy's latest complete sweep, or None."""
     columns = PARTITION.c
-    has_rows_left = sa.or_(columns.result.is_(None), columns.result == PartitionResult.DISABLED, BLOCKED > 0)
+    has_rows_left = sa.or_(
+        columns.result.is_(None), columns.result == PartitionResult.DISABLED, BLOCKED > 0, _HAS_INVALID_PERIOD
+    )
     query = sa.select(SWEEP).where(
         SWEEP.c.policy == policy,
         SWEEP.c.admitted_at.is_not(None),
@@ -296,12 +321,12 @@ def tenant_results(
             newest.hold_version,
             sum(status.part.took_us or 0 for status in statuses) or None,
         )
-        problem = worst.part.problem
+        state, problem = worst.state, worst.part.problem
+        if worst.part.bounds.get("cutoff_at") == INVALID_CUTOFF and worst.part.result not in _UNFINISHED:
+            state, problem = "blocked", INVALID_PERIOD
         if countable_rows is None and any(status.part.result in _UNFINISHED for status in statuses):
             problem = problem or "remaining rows are not counted because the policy has changed"
-        yield TenantView(
-            tenant, worst.state, *counts, problem, worst.part.delivery, failed, *versions_and_duration, blocked
-        )
+        yield TenantView(tenant, state, *counts, problem, worst.part.delivery, failed, *versions_and_duration, blocked)
 
 
 class _PartitionStatus(NamedTuple):
@@ -396,3 +421,6 @@ def _iter_partitions(db: Connection, sweep: str, last_number: int = 0) -> Iterat
             return
         yield from page
         last_number = page[-1].number
+
+
+create_dicts(globals())

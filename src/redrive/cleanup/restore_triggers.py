@@ -45,7 +45,7 @@ class RestoreTrigger(Record):
 
 
 class TableWrite(NamedTuple):
-    """An ``INSERT`` or ``UPDATE`` that a restore runs."""
+    """An ``INSERT`` or ``UPDATE`` that a restore runs, or a sweep's ``DELETE``."""
 
     table: str
     event: str

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, wraps
-from typing import Any, Final, Self
+from typing import Any, Final, NoReturn, Self
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, or_
@@ -32,9 +32,11 @@ from redrive.cleanup.columns import (
 from redrive.cleanup.conditions import Conditions
 from redrive.cleanup.graph import Graph, Node, OwnerStep
 from redrive.cleanup.joins import Test, join_condition, owners
+from redrive.cleanup.periods import INVALID_CUTOFF
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
+from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
 
 __all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
@@ -42,6 +44,7 @@ __all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
 _CUTOFF: Final = sa.bindparam("1cutoff", type_=sa.BigInteger())
+_FALLBACK_CUTOFF: Final = sa.bindparam("1fallback", INVALID_CUTOFF, type_=sa.BigInteger())
 _SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
 _FREE, _HELD = -2, -1
 Asked = tuple[Any, dict[str, Any]]
@@ -179,6 +182,13 @@ class Rows:
             deletions.append(sa.delete(table).where(*filters, *self.conditions.not_held_conditions(node, table)))
         return deletions
 
+    def clear_references(self, db: Connection, node: Node, parameters: dict[str, Any]) -> None:
+        """Clear the references of a node's ``set_null`` children. Call this just before deleting the node's rows."""
+        for referrer in node.set_null:
+            table, link = self.graph.table(referrer.table), referrer.path[-1]
+            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter), condition(link.where)]
+            db.execute(sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null())), parameters)
+
     @cached_property
     def _locked_rows_filter(self) -> Test:
         """The SQL condition that matches the rows in the ``keys`` parameter, which the batch has locked for removal.
@@ -195,7 +205,9 @@ class Rows:
         """Apply the policy's action to the locked ``keys``, and return the keys affected."""
         # Deleting children can change the outcome of ``where``, or fire a trigger that updates the parent's age.
         row_filter = (
-            self._locked_rows_filter if self.graph.root.children else and_(self.matches_keys, self.is_due(scope))
+            self._locked_rows_filter
+            if self.graph.root.children or self.graph.root.set_null
+            else and_(self.matches_keys, self.is_due(scope))
         )
         action = sa.delete(self._table) if self.policy.deletes else sa.update(self._table).values(self._new_values)
         return action.where(row_filter).returning(*_labelled_values(self._key))
@@ -306,11 +318,15 @@ class Rows:
             bounds["cutoff_at"] = db.execute(*self.tenant_cutoff(Scope(tenant, cutoff_at))).scalar_one()
         return bounds
 
-    def tenants(self, after: Value | None, cutoff_at: int, limit: int) -> Asked:
-        """Select the next tenants, whether each has expired rows, and whether these exceed one partition."""
+    def tenants(self, after: Value | None, cutoff_at: int, limit: int, *, with_invalid_periods: bool = False) -> Asked:
+        """Select the next tenants, whether each has expired rows, and whether these exceed one partition.
+
+        ``with_invalid_periods`` counts all past rows of a tenant with an invalid period, so that a sweep reports it.
+        """
+        fallback = cutoff_at + self.policy.keep_us if with_invalid_periods else INVALID_CUTOFF
         if after is None:
-            return self._first_tenants(Scope("", cutoff_at), limit=limit)
-        return self._later_tenants(Scope(after, cutoff_at), limit=limit)
+            return self._first_tenants(Scope("", cutoff_at), limit=limit, fallback=fallback)
+        return self._later_tenants(Scope(after, cutoff_at), limit=limit, fallback=fallback)
 
     @cached_statement
     def _first_tenants(self, scope: Scope) -> Any:
@@ -335,7 +351,10 @@ class Rows:
 
     def _expired_row_tests(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
         """Test whether a tenant has any expired rows, and whether it has more than one partition of them."""
-        expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(self._cutoff(tenant)))
+        cutoff = self._cutoff(tenant)
+        if self.policy.periods is not None:
+            cutoff = sa.func.coalesce(sa.func.nullif(cutoff, INVALID_CUTOFF), _FALLBACK_CUTOFF, type_=sa.BigInteger())
+        expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(cutoff))
         first_expired = expired.select_from(self._table).limit(1).correlate_except(self._table)
         return first_expired.exists(), first_expired.offset(self.policy.partition).exists()
 
@@ -443,10 +462,19 @@ class Rows:
         if self.graph.is_postgres:
             params = {name: str(value) for name, value in params.items()}
         if keys is not None:
-            params["keys"] = list(map(key_text, keys)) if self.graph.is_postgres else json.dumps(list(keys))
+            params["keys"] = (
+                list(map(key_text, keys))
+                if self.graph.is_postgres
+                else json.dumps(list(keys), default=self._refuse_blob)
+            )
         as_of = scope.cutoff_at + self.policy.keep_us if scope.as_of is None else scope.as_of
         params |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **extra_params}
         return {f"1{name}": value for name, value in params.items()}
+
+    def _refuse_blob(self, _: bytes) -> NoReturn:
+        """Reject a key that was written after the sweep's check."""
+        message = f"a key of {self.policy.table} is a BLOB, which is not supported"
+        raise ConfigError(message, param="key", hint="run: redrive sweep check")
 
     # Kept for callers of earlier releases
 

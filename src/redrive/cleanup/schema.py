@@ -12,7 +12,7 @@ from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
 from redrive.cleanup.archived_references import with_archived_references
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, Reference, Retention, TableLink, TenantPath
-from redrive.cleanup.links import declared_path, tenant_path
+from redrive.cleanup.links import declared_path, set_null_link, tenant_path
 from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
 from redrive.cleanup.references import ForeignKey, SchemaCatalog, read_cascades
@@ -130,6 +130,12 @@ class _Builder:
                     for deleted_node in deleted_nodes
                     if reference.link.table in catalog.parts(deleted_node.table)
                 ]
+                reference.unless += [
+                    cleared
+                    for cleared in node.set_null
+                    if reference.link.table in catalog.parts(cleared.table)
+                    and set(cleared.path[-1].pairs) <= set(reference.link.pairs)
+                ]
         unique = catalog.is_unique(root.table, key)
         deleted_tables = tuple({part for node in order for part in catalog.parts(node.table) if policy.deletes})
         catalog_info = catalog.types, catalog.is_postgres, catalog.expression_types
@@ -181,6 +187,8 @@ class _Builder:
         if lineage is not None:
             for child in (lineage[-1] if lineage else self._policy).children:
                 self._add_child(node, (*lineage, child))
+            for child in (lineage[-1] if lineage else self._policy).set_null:
+                self._add_set_null(node, set_null_link(self._catalog, self._policy, (*lineage, child)))
         if path or self._policy.deletes:
             for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
@@ -189,7 +197,7 @@ class _Builder:
             written_columns = {*dict(self._policy.anonymise), self._policy.soft_delete}
             for key in self._catalog.to(table):
                 if written_columns.intersection(key.referred):
-                    self._add_altered(node, key)
+                    self._add_altered(node, TableLink(key.table, key.columns, node.table, key.referred))
         return node
 
     def _deletes_unexpired(self, table: str) -> bool:
@@ -208,8 +216,25 @@ class _Builder:
             raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
         path = declared_path(self._catalog, self._policy, lineage)
         node.children.append(self._build_node(path[-1].table, path, lineage))
-        referred = path[-1].referred
-        if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
+        self._block_shared_children(node, path[-1].referred)
+
+    def _add_set_null(self, node: Node, link: TableLink) -> None:
+        """Add a reference that a batch clears. Raises :class:`ConfigError` if it cannot be cleared safely."""
+        name = f"{link.table}.{', '.join(link.cleared)}"
+        if any(child.path[-1] in (link, replace(link, where=None)) for child in node.children):
+            message = f"{name} is listed in children both to be deleted and to be set to NULL"
+            raise ConfigError(message, param="children", hint="remove one entry, or separate their rows with where")
+        for key in self._catalog.to(link.table):
+            if set(key.referred) & set(link.cleared):
+                message = f"{name} cannot be set to NULL, because a foreign key of {key.table} refers to it"
+                raise ConfigError(message, param="children", hint="remove the child, or change that foreign key")
+        self._nullified.append(link)
+        node.set_null.append(self._add_altered(node, link))
+        self._block_shared_children(node, link.referred)
+
+    def _block_shared_children(self, node: Node, referred: tuple[str, ...]) -> None:
+        """Make rows block each other if they share their children, because the ``referred`` columns are not unique."""
+        if not self._catalog.is_unique(node.table, referred):
             node.references.append(Reference(TableLink(node.table, referred, node.table, referred)))
 
     def _incoming_links(self, node: Node) -> list[TableLink]:
@@ -219,6 +244,7 @@ class _Builder:
             for key in self._incoming_keys(node)
             if not any(self._is_hold_key(protection, key) for protection in node.protections)
         ]
+        links += [referrer.path[-1] for referrer in node.set_null]
         return list(dict.fromkeys([*links, *self._ownership.declared_children(node.table)]))
 
     def _incoming_keys(self, node: Node) -> Iterator[ForeignKey]:
@@ -230,7 +256,7 @@ class _Builder:
         """
         catalog = self._catalog
         keys = catalog.to(node.table)
-        separate_tables = {child.table for child in node.children}
+        separate_tables = {child.table for child in (*node.children, *node.set_null)}
         separate_tables |= {key.table for key in keys if key.action not in ("NO ACTION", "RESTRICT")}
         for key in keys:
             parents = [
@@ -247,10 +273,10 @@ class _Builder:
         link = TableLink(key.table, key.columns, node.table, key.referred)
         followed_links = [
             child.path[-1]
-            for child in node.children
+            for child in (*node.children, *node.set_null)
             if catalog.overlap(child.table, key.table) and set(child.path[-1].pairs) <= key.pairs
         ]
-        # Ignore the key if all of the referring rows are already deleted as children of this node.
+        # Ignore the key if all of the referring rows are already deleted or cleared as children of this node.
         if any(
             child_link.where is None and key.table in catalog.parts(child_link.table) for child_link in followed_links
         ):
@@ -258,20 +284,20 @@ class _Builder:
         cascades = key.action == "CASCADE"
         if catalog.resets(key):
             self._nullified.append(link)
-            self._add_altered(node, key)
+            self._add_altered(node, link)
         elif cascades and not followed_links and key.to == node.table and not self._cannot_descend(node, key.table):
             node.children.append(self._build_node(key.table, (*node.path, link), None))
         elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
             is_hold = any(self._is_hold_key(protection, key) for protection in node.protections)
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
-    def _add_altered(self, node: Node, key: ForeignKey) -> None:
-        """Track the rows whose foreign key the database would reset or update, if legal holds can protect them."""
-        link = TableLink(key.table, key.columns, node.table, key.referred)
-        self._altered_tables.append(key.table)
-        altered = self._protected_node(key.table, (*node.path, link), declared=False, is_reset=True)
+    def _add_altered(self, node: Node, link: TableLink) -> Node:
+        """Build the node of the rows whose reference is reset or updated. Track it if legal holds can protect them."""
+        self._altered_tables.append(link.table)
+        altered = self._protected_node(link.table, (*node.path, link), declared=False, is_reset=True)
         if altered.can_be_held:
             node.altered.append(altered)
+        return altered
 
     def _cannot_descend(self, node: Node, table: str) -> str | None:
         """Return the reason why rows of a table must not be deleted together with a node's rows, if there is one."""

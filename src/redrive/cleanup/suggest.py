@@ -17,6 +17,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.columns import NUMBERS, split_name, table_clause
 from redrive.cleanup.hold_advice import ancestors, declared_sources, undeclared_columns
 from redrive.cleanup.indexes import missing_indexes
+from redrive.cleanup.links import nullable_columns
 from redrive.cleanup.naming import HOLD, matching_names, to_snake_case
 from redrive.cleanup.options import build
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
@@ -110,7 +111,8 @@ class _Draft:
         self._set_option("max_share", "20%", "A sweep that would delete more of any table waits for confirmation.")
         if children := [*self._children(self._table), *self._polymorphic_children()]:
             self._add_comment(
-                "These tables refer to this one. Uncomment a line to delete its rows too. Until then, a foreign key "
+                "These tables refer to this one. Uncomment a line to delete its rows too or, with set_null, to keep "
+                "them and clear the reference. Until then, a foreign key "
                 "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
             )
             self._lines += ["children = [", *(f"  # {_to_toml(child)}," for child in children), "]"]
@@ -262,13 +264,19 @@ class _Draft:
         catalog, seen_keys = self._catalog, set()
         for key in catalog.to(path[-1]) if len(path) <= _MAX_DEPTH else ():
             table = self._partitioned_parent(key.table)
-            excluded = any(catalog.overlap(table, excluded_table) for excluded_table in (*path, *self._hold_tables))
+            excluded = any(catalog.overlap(table, hold_table) for hold_table in self._hold_tables)
             if excluded or key.action.startswith("SET") or (table, key.columns) in seen_keys:
                 continue
             seen_keys.add((table, key.columns))
+            child = {"table": table, "column": _one_or_list(key.columns)}
+            if key.action != "CASCADE" and nullable_columns(catalog, table, key.columns):
+                yield child | {"action": "set_null"}
+                continue
+            if any(catalog.overlap(table, ancestor) for ancestor in path):
+                continue
             nested = list(self._children(*path, table))
             if nested or key.action != "CASCADE":
-                yield {"table": table, "column": _one_or_list(key.columns)} | ({"children": nested} if nested else {})
+                yield child | ({"children": nested} if nested else {})
 
     def _polymorphic_children(self) -> Iterator[dict[str, Any]]:
         """Yield a ``children`` entry for each polymorphic reference whose rows name the swept table."""

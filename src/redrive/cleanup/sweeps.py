@@ -16,7 +16,7 @@ from redrive.cleanup import archive_check, archive_report, confirmation, ledger_
 from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
-from redrive.cleanup.check import PolicyFinding, check_policy
+from redrive.cleanup.check import PolicyFinding, by_severity, check_policy
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
@@ -28,6 +28,7 @@ from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.rehearsal import PolicyRehearsal, rehearse_policy
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
@@ -200,15 +201,45 @@ class Sweeps:
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
     @translate_errors()
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
-        """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
+        """Check one policy, or all of them, against the live schema. Read-only. See also :meth:`rehearse`.
+
+        Returns errors first, then warnings, then notes.
+        """
+        return self._check(policy, read_only=True)
+
+    @operation(Role.ADMIN, "rehearse sweeps", endpoint=post("/sweeps/rehearsals", "rehearse_policies"))
+    @translate_errors()
+    def rehearse(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyRehearsal]:
+        """Check policies, then insert a trial hold, and delete, restore and compare a few rows. Always rolls back.
+
+        The tables' triggers fire, and the sampled rows are locked briefly.
+
+        Args:
+            policy: Cleanup policy to rehearse. Defaults to all policies.
+            actor: The caller's name.
+        """
+        findings, due_at = self._check(policy, read_only=False), self._resolve_due_at(None)
+        return [
+            rehearse_policy(
+                self._targets.for_policy(cleanup_policy),
+                cleanup_policy,
+                due_at,
+                [finding for finding in findings if finding.policy == cleanup_policy.name],
+            )
+            for cleanup_policy in self._policies.values()
+            if policy in (None, cleanup_policy.name)
+        ]
+
+    def _check(self, policy: str | None, *, read_only: bool) -> list[PolicyFinding]:
         all_findings: list[PolicyFinding] = []
         for cleanup_policy in self._policies.values() if policy is None else [self._cleanup_policy(policy)]:
-            with self._targets.for_policy(cleanup_policy).dry_run_transaction() as db:
-                findings = list(check_policy(db, cleanup_policy))
+            target = self._targets.for_policy(cleanup_policy)
+            with target.read_transaction() if read_only else target.dry_run_transaction() as db:
+                findings = list(check_policy(db, cleanup_policy, read_only=read_only))
                 if not any(finding.stops for finding in findings):
                     findings += archive_check.check_archive(db, cleanup_policy)
             all_findings += findings
-        return all_findings if policy else [*all_findings, *find_stranded_archives(self._known)]
+        return by_severity(all_findings if policy else [*all_findings, *find_stranded_archives(self._known)])
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @translate_errors()
@@ -280,7 +311,7 @@ class Sweeps:
 
     def _require_ready(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps."""
-        for finding in self.check(policy.name):
+        for finding in self._check(policy.name, read_only=False):
             if finding.stops:
                 self._protect_undeclared_holds(policy)
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)

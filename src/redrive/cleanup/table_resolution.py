@@ -111,11 +111,13 @@ def follow_tables(catalog: SchemaCatalog, policy: RetentionPolicy) -> RetentionP
 
     def existing(children: tuple[Child, ...]) -> tuple[Child, ...]:
         return tuple(
-            replace(child, children=existing(child.children)) for child in children if catalog.has_table(child.table)
+            replace(child, children=existing(child.children), set_null=existing(child.set_null))
+            for child in children
+            if catalog.has_table(child.table)
         )
 
     policy = with_table_names(policy, names)
-    return replace(policy, children=existing(policy.children))
+    return replace(policy, children=existing(policy.children), set_null=existing(policy.set_null))
 
 
 def with_table_names(policy: RetentionPolicy, names: Mapping[str, str]) -> RetentionPolicy:
@@ -123,12 +125,22 @@ def with_table_names(policy: RetentionPolicy, names: Mapping[str, str]) -> Reten
 
     def rename(children: tuple[Child, ...]) -> tuple[Child, ...]:
         return tuple(
-            replace(child, table=names.get(child.table, child.table), children=rename(child.children))
+            replace(
+                child,
+                table=names.get(child.table, child.table),
+                children=rename(child.children),
+                set_null=rename(child.set_null),
+            )
             for child in children
         )
 
     return map_holds(
-        replace(policy, table=names.get(policy.table, policy.table), children=rename(policy.children)),
+        replace(
+            policy,
+            table=names.get(policy.table, policy.table),
+            children=rename(policy.children),
+            set_null=rename(policy.set_null),
+        ),
         lambda holds: replace(holds, table=names.get(holds.table, holds.table)) if isinstance(holds, Holds) else holds,
     )
 

@@ -182,11 +182,13 @@ class SweptDatabase:
             yield db
 
     @contextmanager
-    def dry_run_transaction(self) -> Iterator[Connection]:
-        """Open a write transaction that is always rolled back."""
+    def dry_run_transaction(self, *, lock_ms: int = LOCK_MS, statement_ms: int = 0) -> Iterator[Connection]:
+        """Open a write transaction that is always rolled back. With ``statement_ms``, SQLite has timeouts too."""
         with self._write_turn, self._engine.connect() as db:
-            self._begin_transaction(db, LOCK_MS, 0, LONG_TIMEOUT_MS)
-            yield db
+            is_limited = statement_ms and db.dialect.name == "sqlite"
+            with _sqlite_timeouts(db, lock_ms, statement_ms) if is_limited else nullcontext():
+                self._begin_transaction(db, lock_ms, statement_ms, IDLE_TIMEOUT_MS if statement_ms else LONG_TIMEOUT_MS)
+                yield db
 
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
@@ -328,11 +330,29 @@ def _sqlite_engine(url: str, *, is_ledger_file: bool) -> Engine:
     return engine
 
 
+@contextmanager
+def _sqlite_timeouts(db: Connection, lock_ms: int, statement_ms: int) -> Iterator[None]:
+    """Limit lock waits and statements, and finally roll back and discard the connection."""
+    connection: Any = db.connection.driver_connection
+    connection.execute(f"PRAGMA busy_timeout = {lock_ms:d}")
+
+    @event.listens_for(db, "before_cursor_execute")
+    def set_deadline(*_: object) -> None:
+        deadline = time.monotonic() + statement_ms / 1000
+        connection.set_progress_handler(lambda: time.monotonic() > deadline, 10_000)
+
+    try:
+        yield
+    finally:
+        db.rollback()
+        db.invalidate()
+
+
 def is_lock_conflict(exc: sa.exc.DBAPIError) -> bool:
     """Return whether the error is a lock conflict or timeout, so that a smaller batch may succeed."""
     code = getattr(exc.orig, "sqlite_errorcode", None)
     if code is not None:
-        return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED)
+        return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_INTERRUPT)
     return (_sqlstate(exc) or "")[:2] in ("55", "57", "40")
 
 

@@ -17,6 +17,7 @@ class RemoteSweeps(RemoteService):
 
     policy_names = remote(Sweeps.policy_names)
     check = remote(Sweeps.check)
+    rehearse = remote(Sweeps.rehearse)
     impact = remote(Sweeps.impact)
     forecast = remote(Sweeps.forecast)
     run = remote(Sweeps.run)

@@ -24,16 +24,16 @@ WITH RECURSIVE written (table_name, event, columns, relation, is_target) AS (
 ), fired (table_name, event, relation, kind, name, mode) AS (
     SELECT table_name, event, relation, 'trigger', tgname, tgenabled
     FROM written JOIN pg_trigger ON tgrelid = relation
-    WHERE tgtype & CASE event WHEN 'INSERT' THEN 4 ELSE 16 END > 0 AND (is_target OR tgtype & 1 = 1)
+    WHERE tgtype & CASE event WHEN 'INSERT' THEN 4 WHEN 'DELETE' THEN 8 ELSE 16 END > 0 AND (is_target OR tgtype & 1 = 1)
         AND tgname !~ '^redrive_'
         AND NOT EXISTS (SELECT FROM pg_constraint WHERE oid = tgconstraint AND contype <> 't')
-        AND (event = 'INSERT' OR cardinality(tgattr) = 0 OR EXISTS (
+        AND (event <> 'UPDATE' OR cardinality(tgattr) = 0 OR EXISTS (
             SELECT FROM pg_attribute
             WHERE attrelid = relation AND attnum = ANY (tgattr) AND (attname = ANY (columns) OR attgenerated <> '')))
     UNION
     SELECT table_name, event, relation, 'rule', rulename, ev_enabled
     FROM written JOIN pg_rewrite ON ev_class = relation
-    WHERE is_target AND ev_type = CASE event WHEN 'INSERT' THEN '3' ELSE '2' END
+    WHERE is_target AND ev_type = CASE event WHEN 'INSERT' THEN '3' WHEN 'DELETE' THEN '4' ELSE '2' END
 )
 SELECT table_name, CAST(name AS text), kind, event,
     format('ALTER TABLE ONLY %s DISABLE %s %I', CAST(relation AS regclass), kind, name) AS disable,

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.commands.sweep_output import print_impact
+from redrive.cli.commands.sweep_output import print_findings, print_impact, print_rehearsal
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import Conflict
@@ -52,37 +52,44 @@ def check(
     no_counts: Annotated[
         bool, typer.Option("--no-counts", help="Skip the row counts, which read whole tables")
     ] = False,
+    notes: Annotated[
+        bool, typer.Option("--notes", help="Also print notes, such as cascades and the references that block rows")
+    ] = False,
+    rehearse: Annotated[
+        bool,
+        typer.Option(
+            "--rehearse",
+            help="Also insert a trial hold, and delete, restore and compare a few rows, then roll back. Fires triggers",
+        ),
+    ] = False,
 ) -> int | None:
     """Check indexes, types, triggers and privileges, and count expired and held rows. Changes nothing.
 
-    Exits with 5 if a policy has an error that prevents sweeps.
+    Exits with 5 if a policy has an error that prevents sweeps, or fails its rehearsal.
     """
+    from redrive.cleanup.check import by_severity
+
     sweeps = session.backend(handlers=True).sweeps
     findings = sweeps.check(policy)
+    rehearsals = sweeps.rehearse(policy) if rehearse else ()
+    findings = by_severity([*findings, *(finding for rehearsal in rehearsals for finding in rehearsal.findings)])
     failed_policies = {finding.policy for finding in findings if finding.stops}
     counted_policies = () if no_counts else [policy] if policy else sweeps.policy_names()
     impacts = (sweeps.impact(name) for name in counted_policies if name not in failed_policies)
     if session.out.is_table:
-        if not findings:
-            session.out.line("no problems found" if sweeps.policy_names() else NO_POLICY)
-        elif session.out.is_piped:
-            rows = [
-                [finding.policy, "stops it" if finding.stops else "note", finding.what, finding.hint or ""]
-                for finding in findings
-            ]
-            session.out.table(["POLICY", "", "WHAT", "HINT"], rows)
+        if findings or sweeps.policy_names():
+            print_findings(session.out, findings, with_notes=notes)
         else:
-            for finding in findings:
-                session.out.line(f"{finding.policy}: {'error' if finding.stops else 'note'}: {finding.what}")
-                if finding.hint:
-                    session.out.line(f"  {finding.hint}")
+            session.out.line(NO_POLICY)
+        for rehearsal in rehearsals:
+            print_rehearsal(session.out, rehearsal)
         for impact in impacts:
             print_impact(session.out, impact)
     else:
-        session.out.records(
-            (finding.as_dict() for finding in findings),
-            {"impacts": [policy_impact.as_dict() for policy_impact in impacts]},
-        )
+        details = {"impacts": [impact.as_dict() for impact in impacts]}
+        if rehearse:
+            details["rehearsals"] = [rehearsal.as_dict() for rehearsal in rehearsals]
+        session.out.records((finding.as_dict() for finding in findings), details)
     return EXIT_BLOCKED if failed_policies else 0
 
 

@@ -304,7 +304,7 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
     if view.awaits_confirmation:
         session.out.line(f"to proceed, run: redrive sweep confirm {view.id} --reason TEXT")
     elif view.blocked:
-        session.out.line(f"to see what blocks rows and how to delete them, run: redrive sweep check {view.policy}")
+        session.out.line(f"to see how to unblock them, run: redrive sweep check {view.policy} --notes")
 
 
 def _state_text(view: SweepView) -> str:

@@ -2,18 +2,52 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from redrive.cli.output import Output, format_utc, plural
 from redrive.ledger.times import format_span
 
 if TYPE_CHECKING:
+    from redrive.cleanup.check import PolicyFinding
     from redrive.cleanup.impact import Impact
+    from redrive.cleanup.rehearsal import PolicyRehearsal
+
+
+def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:
+    """Print a check's errors and warnings, followed by its notes or their number."""
+    visible = [finding for finding in findings if with_notes or not finding.is_note]
+    if not visible:
+        out.line("no problems found")
+    elif out.is_piped:
+        rows = [
+            [finding.policy, "stops it" if finding.stops else "note", finding.what, finding.hint or ""]
+            for finding in visible
+        ]
+        out.table(["POLICY", "", "WHAT", "HINT"], rows)
+    else:
+        for finding in visible:
+            level = "error" if finding.stops else "note" if finding.is_note else "warning"
+            out.line(f"{finding.policy}: {level}: {finding.what}")
+            if finding.hint:
+                out.line(f"  {finding.hint}")
+    if hidden_count := len(findings) - len(visible):
+        out.note(f"add --notes to print {plural(hidden_count, 'note')} about the schema")
+
+
+def print_rehearsal(out: Output, rehearsal: PolicyRehearsal) -> None:
+    """Print the numbers of rows that a rehearsal swept and restored, or why it was skipped."""
+    if rehearsal.skipped is not None:
+        out.line(f"{rehearsal.policy}: not rehearsed: {rehearsal.skipped}")
+        return
+    restored = "tried no restore" if rehearsal.restored is None else f"restored {rehearsal.restored:,} exactly"
+    out.line(f"{rehearsal.policy}: the rehearsal swept {plural(rehearsal.deleted, 'row')}, {restored}, and rolled back")
 
 
 def print_impact(out: Output, impact: Impact) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
     from redrive.cleanup.impact import format_percent
+    from redrive.cleanup.periods import describe_invalid_periods
 
     exception = ", except for tenants with their own period" if impact.tenant_periods else ""
     period = f" (keep {format_span(impact.keep_us)})" if impact.keep_us else ""
@@ -45,7 +79,9 @@ def print_impact(out: Output, impact: Impact) -> None:
     for table, count in impact.blocked_by.items():
         out.line(f"blocked by {table}: {plural(count, 'expired row')}")
     if impact.blocked_by:
-        out.note("to delete referring rows too, list their table in children; if it has a policy, in delete_unexpired")
+        out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy} --notes")
+    if impact.invalid_period_tenants:
+        out.warn(describe_invalid_periods(impact.invalid_period_tenants))
     if impact.warning:
         out.warn(impact.warning)
     if impact.over_limit:
