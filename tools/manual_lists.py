@@ -75,6 +75,7 @@ AUDIT_DETAILS = {
     "its payload. Its pauses and removal have the same target",
     "secrets.rekeyed": "`ledger` | The key's ID and the number of secrets, per batch",
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
+    "sweep.erase sweep.erased": "`sweep archives` | The tenant, table, key columns and counts, but no key values",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
     "tenant.erased tenant.erasure_started": "`tenant NAME` | The erased counts",
     "tenant.redacted": "`audit log` | The tenant, and a seal for each redacted entry",

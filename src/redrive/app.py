@@ -13,6 +13,7 @@ from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
+from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
     from redrive.endpoints.service import Endpoints
+    from redrive.erasure.service import Erasures
     from redrive.insight.failures.service import Failures
     from redrive.insight.why import Insight
     from redrive.operations.audit import Audit
@@ -63,7 +65,7 @@ if TYPE_CHECKING:
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
@@ -403,6 +405,13 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
     def sweeps(self) -> Sweeps:
         """API to install cleanup policies, and to plan, run and report on their sweeps."""
         return self.cleanup_policies.sweeps
+
+    @property
+    def erasures(self) -> Erasures:
+        """API to preview, start and follow the erasure of a tenant. See also :meth:`erase_tenant`."""
+        from redrive.erasure.service import Erasures
+
+        return Erasures(self.cleanup_policies.tenant_eraser(), self.cleanup_policies.known)
 
     # Running workers.
 

@@ -28,7 +28,7 @@ READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
     *("status", "status metrics", "status stats", "worker list", "worker versions", "limit list", "token list"),
     *("destination list", "destination schema list", "delivery list", "dead list", "dead count", "dead errors"),
-    *("schedule list", "schedule next", "schedule history", "worker stacks"),
+    *("schedule list", "schedule next", "schedule history", "worker stacks", "ledger erasures"),
     *(f"replay {name}" for name in ("list", "items", "diff", "report")),
     *(f"sweep {name}" for name in ("plan", "forecast", "list", "report", "verify", "export", "suggest", "check")),
     *(f"ledger audit {name}" for name in ("list", "export", "verify", "checkpoint")),
@@ -256,6 +256,9 @@ def check_sweeps(cli: Operator) -> None:
     cli(f"sweep resume {SWEEP}")
     cli.work()
     cli(f"sweep restore {SWEEP} --reason mistake", yes=True)
+    cli("sweep erase acme --table note --key id=1 --reason request", yes=True)
+    cli.fails("ledger erase-tenant nobody --reason closed", yes=True)
+    cli("ledger erase-tenant nobody --missing-ok --reason closed", yes=True)
 
 
 def check_administration(cli: Operator) -> None:

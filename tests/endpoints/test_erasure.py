@@ -119,3 +119,25 @@ def test_retention_keeps_an_erased_event_until_its_last_delivery_is_deleted(saas
     assert (len(saas.received()), saas.app.operations.event_payload("acme", "personal")[1]) == (4, b"")
     assert purge(saas, "1d", cancelled="1d", identity="1d").cancelled == 2
     assert saas.app.operations.event_payload("acme", "personal") is None
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("finished", "sqlite")
+@pytest.mark.parametrize("is_in_flight", [False, True], ids=["finished", "in_flight"])
+def test_erasure_clears_the_responses_that_may_quote_the_payload(saas, is_in_flight):
+    saas.acme.create(saas.hooks.url("/acme"))
+    saas.hooks.answers["/acme"], saas.hooks.bodies["/acme"] = 422, b"unknown person Ada Lovelace"
+    (erased_id,), (other_id,) = publish(saas).deliveries, publish(saas, "other").deliveries
+
+    def erase_during_request(headers, body):
+        if is_in_flight and headers["webhook-id"] == erased_id:
+            saas.acme.erase_payload("personal")
+        return {}
+
+    saas.hooks.act = erase_during_request
+    saas.work()
+    if not is_in_flight:
+        saas.acme.erase_payload("personal", actor=CUSTOMER)
+    (erased,), (other,) = saas.app.operations.attempts(erased_id), saas.app.operations.attempts(other_id)
+    assert (erased.status, erased.excerpt) == (422, None)
+    assert "Lovelace" in other.excerpt

@@ -27,6 +27,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "settings": {"url": "https://example.com/2"},
     "gate": {"kind": "tenant", "name": "acme"},
     "policy": "notes",
+    "tenant": "nobody",
     "since": "2026-08-21T02:00Z",
     "until": "2026-08-21T03:00Z",
     "secret": "env:SECRET",

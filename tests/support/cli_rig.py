@@ -164,6 +164,8 @@ class Receiver:
     seen: list[tuple[str, dict[str, str], bytes]] = field(default_factory=list)
     act: Callable[[dict[str, str], bytes], Mapping[str, str]] = lambda headers, body: {}
     """What it does before it answers; it gives headers of the answer."""
+    bodies: dict[str, bytes] = field(default_factory=dict)
+    """The response body for each path. The default is empty."""
 
     def url(self, path: str) -> str:
         """The address of a path."""
@@ -188,10 +190,12 @@ def receiver() -> Iterator[Receiver]:
                 self.close_connection = True
                 return
             self.send_response(status)
-            self.send_header("content-length", "0")
+            response_body = state.bodies.get(self.path, b"")
+            self.send_header("content-length", str(len(response_body)))
             for name, value in extra_headers.items():
                 self.send_header(name, value)
             self.end_headers()
+            self.wfile.write(response_body)
 
         def log_message(self, *arguments: Any) -> None:
             pass

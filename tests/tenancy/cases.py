@@ -241,6 +241,8 @@ def cases(world, tenant):
         "sweeps.preview_restore": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
         "sweeps.restore": [{"sweep": world.sweep, "tenant": tenant.name, **REASON}],
         "sweeps.export": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
+        "sweeps.preview_erase": [{"tenant": tenant.name}],
+        "sweeps.erase": [{"tenant": tenant.name, "table": "note", "key": {"id": 1}, **REASON}],
         "tokens.create": [{"name": "bob", "role": Role.ADMIN, "tenants": [tenant.name]}],
         "tokens.revoke": [{"token_id": "tok_unknown"}],
         "tokens.revoke_sessions": [{"tenant": tenant.name}, {"tenant": tenant.name, "user": "bob"}],
@@ -259,6 +261,11 @@ def cases(world, tenant):
         "destinations.disable": destination(**REASON),
         "destinations.enable": destination(),
         "destinations.remove": destination(**REASON),
+        "erasures.preview": [{"tenant": tenant.name}],
+        "erasures.advance": [{"tenant": tenant.name}],
+        "erasures.start": [{"tenant": tenant.name, **REASON}],
+        "erasures.show": [{"tenant": tenant.name}],
+        "erasures.unfinished": whole_ledger,
     }
 
 

@@ -30,6 +30,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
 from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
+from redrive.erasure.service import Erasures
 from redrive.insight.failures.service import Failures
 from redrive.insight.why import Insight
 from redrive.operations.audit import Audit
@@ -54,6 +55,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "batches": Batches,
     "bulk": Bulk,
     "destinations": Destinations,
+    "erasures": Erasures,
     "failures": Failures,
     "history": History,
     "insight": Insight,

@@ -11,7 +11,7 @@ import types
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from redrive.api import schemas
 from redrive.domain.gates import Rate
@@ -95,8 +95,8 @@ class ResponseSchemas:
             return {"type": "object", "additionalProperties": self.of(type_args[1])}
         if isinstance(hint, type) and is_dataclass(hint) and hint is not Rate:
             return self._record_ref(hint)
-        if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
-            return {"type": "string", "enum": [member.value for member in hint]}
+        if origin is Literal or (isinstance(hint, type) and issubclass(hint, enum.StrEnum)):
+            return {"type": "string", "enum": [str(choice) for choice in type_args or hint]}
         if hint is int and (name == "at" or name.endswith("_at")):
             return dict(schemas.TIME)
         return dict(_SIMPLE_SCHEMAS[hint])

@@ -6,16 +6,16 @@ A partition's cursor and its bounds ``after`` and ``upto`` contain a row's key, 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection
 from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.batch import RESUMABLE, without_positions
+from redrive.cleanup.batch import RESUMABLE, PartitionResult, without_positions
 from redrive.cleanup.report import latest_complete
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone
-from redrive.cleanup.target import SweptDatabase, error_summary
+from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, error_summary
 from redrive.process.shared_objects import create_dicts
 
 PAGE_SIZE: Final = 1000
@@ -50,6 +50,32 @@ def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
             )
     except sa.exc.DBAPIError as exc:
         _log.warning("cannot erase row keys from earlier sweeps of %s: %s", policy, error_summary(exc))
+
+
+def close_tenant_partitions(target: SweptDatabase, tenants: Collection[str], now: int) -> None:
+    """End an erased tenant's partitions after their running batches, and erase the row keys that they store.
+
+    Resuming a sweep does not continue them. ``tenants`` has the notations of the tenant's name.
+    """
+    columns = PARTITION.c
+    is_unfinished = columns.result.is_(None) | columns.result.in_(RESUMABLE)
+    has_data = _HAS_POSITION | columns.bounds["key"].as_string().is_not(None)
+    stops_in_tenant = (
+        sa.cast(SWEEP.c.listed[0].as_string(), sa.Text).in_(tenants),
+        SWEEP.c.listed[1].as_string().is_not(None),
+    )
+    with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+        for sweep in db.execute(sa.select(SWEEP).where(*stops_in_tenant)).all():
+            admit_alone(db, sweep.sweep)
+            update = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep, *stops_in_tenant)
+            db.execute(update.values(listed=[sweep.listed[0], None]))
+        query = sa.select(PARTITION).where(columns.tenant.in_(tenants), is_unfinished | has_data)
+        for partition in db.execute(query.order_by(columns.delivery).with_for_update()).all():
+            bounds = {name: value for name, value in without_positions(partition.bounds).items() if name != "key"}
+            ending = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": "the tenant was erased"}
+            if partition.result in (None, *RESUMABLE):
+                bounds["until_at"] = 0
+            _update_partition(db, partition, bounds=bounds, cursor=None, **({} if partition.result else ending))
 
 
 def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
@@ -104,7 +130,7 @@ def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None
         _update_partition(db, first_partition, bounds={**first_partition.bounds, ERASED: True})
 
 
-def _update_partition(db: Connection, partition: Any, **values: Mapping[str, Any] | None) -> None:
+def _update_partition(db: Connection, partition: Any, **values: object) -> None:
     db.execute(sa.update(PARTITION).where(PARTITION.c.delivery == partition.delivery).values(**values))
 
 

@@ -31,6 +31,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rehearsal import PolicyRehearsal, rehearse_policy
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
+from redrive.cleanup.requested_erasure import ArchiveErasure, ArchiveErasureReport
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.restore_options import RestoreOptions
 from redrive.cleanup.rows import Scope
@@ -42,7 +43,7 @@ from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
-from redrive.domain.values import check_reason, utc_us
+from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger import features
 from redrive.ledger.base import Ledger
@@ -507,6 +508,68 @@ class Sweeps:
             load_sweep(db, sweep)
             archive_report.require_archive(db, sweep, tenants)
         return policy, target, tenants
+
+    # A POST request keeps the key out of URLs, and so out of access logs.
+    @operation(
+        Role.ADMIN,
+        "erase archives",
+        endpoint=post("/archives/erase/preview", "preview_archive_erasure", idempotent_with="tenant"),
+    )
+    def preview_erase(
+        self, tenant: str, *, table: str | None = None, key: Mapping[str, Any] | None = None, actor: str = "library"
+    ) -> ArchiveErasureReport:
+        """Count the archived records that an erasure would delete, and those that legal holds would keep.
+
+        Args:
+            tenant: The tenant of the rows, or ``all`` for policies with ``tenant = false``.
+            table: The table of the row that ``key`` identifies. It need not have a policy.
+            key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
+                that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
+            actor: The caller's name.
+        """
+        return self._select_for_erasure(tenant, table, key, actor).run(preview=True)
+
+    @operation(Role.ADMIN, "erase archives", endpoint=post("/archives/erase", "erase_archives"))
+    def erase(
+        self,
+        tenant: str,
+        *,
+        reason: str,
+        table: str | None = None,
+        key: Mapping[str, Any] | None = None,
+        actor: str = "library",
+    ) -> ArchiveErasureReport:
+        """Permanently delete a tenant's or a person's archived records, except for held ones. Safe to repeat.
+
+        Args:
+            tenant: The tenant of the rows, or ``all`` for policies with ``tenant = false``.
+            table: The table of the row that ``key`` identifies. It need not have a policy.
+            key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
+                that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
+            reason: Reason to record in the audit log. It should not identify the person.
+            actor: Who erases the records.
+
+        Raises:
+            NotFound: No sweep has archived rows of the tenant, or the table does not exist.
+        """
+        check_reason(reason)
+        erasure = self._select_for_erasure(tenant, table, key, actor)
+        scope = {"tenants": [tenant], "table": table, "columns": sorted(key or ())}
+        # The ledger may be another database. Write to it first, so that no erased row lacks an audit entry.
+        self._audit("sweep.erase", "archives", reason, actor, json.dumps(scope))
+        report = erasure.run(preview=False)
+        counts = {"erased": report.erased, "remaining": report.remaining, "problems": len(report.problems)}
+        self._audit("sweep.erased", "archives", reason, actor, json.dumps(scope | counts))
+        return report
+
+    def _select_for_erasure(
+        self, tenant: str, table: str | None, key: Mapping[str, Any] | None, actor: str
+    ) -> ArchiveErasure:
+        name = tenant if isinstance(tenant, str) else tenant_name(tenant)
+        lookup.resolve_tenants(actor, name)
+        erasure = ArchiveErasure(self._known, name)
+        erasure.select(table, key)
+        return erasure
 
     # Reporting.
 

@@ -61,7 +61,9 @@ SECTIONS: Final = {
     },
     "Administer": {
         "sweep": CommandEntry("sweep", "Delete expired rows from your tables, and review the results."),
-        "ledger": CommandEntry("ledger", "Migrate, verify, back up, purge, move or audit the ledger."),
+        "ledger": CommandEntry(
+            "ledger", "Migrate, verify, back up, purge, move or audit the ledger, or erase a tenant."
+        ),
         "token": CommandEntry("token", "Manage access tokens for the console and the API."),
     },
 }

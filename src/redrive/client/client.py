@@ -22,6 +22,7 @@ from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import duration_us, tenant_name
+from redrive.erasure.entry import EraseTenantMixin
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
 
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from redrive.client.bulk import RemoteBulk
     from redrive.client.destinations import RemoteDestinations
     from redrive.client.endpoints import RemoteEndpoints
+    from redrive.client.erasures import RemoteErasures
     from redrive.client.gates import RemoteLimits, RemoteSchedules
     from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
@@ -43,7 +45,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
 
 
-class Client:
+class Client(EraseTenantMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -344,6 +346,13 @@ class Client:
         from redrive.client.tenant_schedules import RemoteTenantSchedules
 
         return RemoteTenantSchedules(self._http)
+
+    @property
+    def erasures(self) -> RemoteErasures:
+        """The interface for previewing, starting and following the erasure of a tenant."""
+        from redrive.client.erasures import RemoteErasures
+
+        return RemoteErasures(self._http)
 
     @property
     def tokens(self) -> RemoteTokens:

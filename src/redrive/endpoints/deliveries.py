@@ -257,9 +257,9 @@ class EndpointDeliveries(TenantService):
 
     @operation(Role.ADMIN, "erase payloads", BY_TENANT, customers=True)
     def erase_payload(self, event_id: identity.Key, *, actor: str = "library") -> None:
-        """Delete an event's payload permanently, and cancel its unfinished deliveries. Their history stays.
+        """Delete an event's payload and stored responses permanently, and cancel its unfinished deliveries.
 
-        The history includes the stored start of each failed response. Publishing the same event ID again is a duplicate
+        The deliveries' history stays. Publishing the same event ID again is a duplicate
         while any of the deliveries exists, and for retention's ``identity`` period after the erasure.
 
         Args:

@@ -268,7 +268,7 @@ def discard_dead_letters(ledger: Ledger, endpoint_id: str, actor: str, reason: s
 
 
 def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *, endpoints_only: bool) -> None:
-    """Delete an event's payload, cancel its pending deliveries and close its dead letters.
+    """Delete an event's payload and response excerpts, cancel its pending deliveries and close its dead letters.
 
     With ``endpoints_only``, the event must have gone to an endpoint, and no other destination may still need it.
     """
@@ -286,9 +286,12 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     lock_states(tx, deliveries)
     tx.rows(sql("purge_event_lock"), (int_array(tx, [event_seq]),))
     event_seq, is_erased, deliveries = read_event()
+    states = lock_states(tx, deliveries)
+    tx.run(sql("purge_begin"))
+    tx.run(sql("erasure_excerpts"), (event_seq,))  # also of a payload that an earlier release erased without them
+    tx.run(sql("purge_end"))
     if is_erased:
         return
-    states = lock_states(tx, deliveries)
     unfinished = [state for state in states if state.disposition <= Disposition.LEASED or state.open_dead_letter]
     if endpoints_only and not all(deliveries[state.seq] for state in unfinished):
         raise Conflict("the event is still being processed; try again later, or contact support", param="event")

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.policy import Policy
     from redrive.domain.schedule import Schedule
+    from redrive.erasure.engine import TenantEraser
     from redrive.ledger.base import Ledger
     from redrive.ledger.tables.retention import RetentionRules
     from redrive.operations.limits import Limits
@@ -37,6 +38,7 @@ class SweepScheduleHost(Protocol):
     def serve_schedules(self) -> None: ...
     @property
     def upkeep(self) -> Callable[[Event], bool]: ...
+    def tenant_eraser(self) -> TenantEraser: ...
 
 
 class Application(Protocol):

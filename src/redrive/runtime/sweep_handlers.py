@@ -30,6 +30,7 @@ from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
+    from redrive.erasure.engine import TenantEraser
     from redrive.runtime.application import Application
 
 SWEEP_RETRY_POLICY: Final = Policy(max_age="365d")
@@ -94,6 +95,13 @@ class CleanupPolicies:
     def target(self, policy: str) -> SweptDatabase:
         """Return the database that a policy deletes from."""
         return self._targets.for_policy(self.sweeps.policy(policy))
+
+    def tenant_eraser(self) -> TenantEraser:
+        """Return an eraser of tenants that covers the ledger and the archives of current and removed policies."""
+        from redrive.erasure.archives import TenantArchives
+        from redrive.erasure.engine import TenantEraser
+
+        return TenantEraser(self._app.ledger, TenantArchives(self.known, self._app.ledger.estimate))
 
     def close(self) -> None:
         """Close the connections to swept databases."""

@@ -1,4 +1,4 @@
-"""``ledger``: move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key."""
+"""``ledger``: move a SQLite ledger to PostgreSQL, encrypt its secrets with a new key, or erase a tenant."""
 
 from __future__ import annotations
 
@@ -8,11 +8,14 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 
-group = typer.Typer(help="Migrate, verify, back up, purge, move or audit the ledger.", no_args_is_help=True)
+group = typer.Typer(
+    help="Migrate, verify, back up, purge, move or audit the ledger, or erase a tenant.", no_args_is_help=True
+)
 Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
 LedgerOnly = Annotated[
     bool, typer.Option("--ledger-only", help="Proceed even if the file has other tables, which stay in SQLite")
@@ -122,3 +125,5 @@ def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
 command(group, "copy", settings=("actor",), changes=True)(copy)
 command(group, "reopen", settings=("actor",), changes=True)(reopen)
 command(group, "rekey", settings=("actor",), ledger_wide=True, changes=True)(rekey)
+command(group, "erase-tenant", settings=("actor",), changes=True)(erase_tenant)
+command(group, "erasures")(erasures)

@@ -72,7 +72,12 @@ def _summary(result: PurgeCounts) -> str:
     text = plural(result.deliveries, "delivery") + (f" ({', '.join(state_counts)})" if state_counts else "")
     if result.events:
         text += f", the payload of {plural(result.events, 'event')}"
-    for count, noun in ((result.workers, "worker record"), (result.replays, "replay"), (result.pauses, "pause")):
+    for count, noun in (
+        (result.workers, "worker record"),
+        (result.replays, "replay"),
+        (result.pauses, "pause"),
+        (result.removed_endpoints, "removed endpoint"),
+    ):
         if count:
             text += f", {plural(count, noun)}"
     tombstones = result.identities_forgotten + result.events_forgotten

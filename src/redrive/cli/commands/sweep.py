@@ -13,6 +13,7 @@ import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
+from redrive.cli.commands.sweep_erase import erase
 from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
@@ -346,4 +347,5 @@ command(group, "verify")(verify)
 command(group, "cancel", settings=("actor",), changes=True)(cancel)
 command(group, "resume", settings=("actor",), changes=True)(resume)
 command(group, "restore", settings=("actor",), changes=True)(restore)
+command(group, "erase", settings=("actor",), changes=True)(erase)
 command(group, "export", settings=("actor",))(export)

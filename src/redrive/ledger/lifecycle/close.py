@@ -126,6 +126,8 @@ def close_one(
     if row is None:
         return CompletionStatus.MISSING
     if is_current_lease(c, row):
+        if row.cancel_requested and c.outcome.excerpt and tx.rows(sql("payload_erased_at"), (c.seq,)):
+            c = c._replace(outcome=replace(c.outcome, excerpt=None))  # the response may quote the erased payload
         retry_state = _retry_state(row)
         policy = load_policy(tx, row.policy_version)
         # Choose between finishing, retrying and dead-lettering. ``c.u`` is the random number for jitter.

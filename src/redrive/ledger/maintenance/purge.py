@@ -149,6 +149,7 @@ class _PurgeRun:
             workers=self.records.counts["workers"],
             replays=self.records.counts["replays"],
             pauses=self.records.counts["pauses"],
+            removed_endpoints=self.records.counts["removed_endpoints"],
         )
 
     def steps(self) -> Iterator[None]:
@@ -167,6 +168,8 @@ class _PurgeRun:
             yield from self._purge_schedule_history()
         if self.rules.delivered is not None and not self.has_more:
             yield from self.records.steps()
+        if self.rules.removed_endpoints is not None and not self.has_more:
+            yield from self.records.purge_removed_endpoints(self._cutoff(self.rules.removed_endpoints))
         if self.rules.delivered is not None and not (self.has_more or self.dry_run):
             closed_by, purged_by = self.cutoffs[Disposition.DELIVERED], self._cutoff(self.rules.identity)
             yield from purge_batches(self.ledger, closed_by, purged_by, self.chunk)

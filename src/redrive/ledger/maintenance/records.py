@@ -1,4 +1,4 @@
-"""Ledger retention of the records of workers, replays and pauses that no remaining delivery refers to.
+"""Ledger retention of the workers, replays, pauses and removed endpoints that no remaining delivery refers to.
 
 Retry policies are not deleted. A producer's open transaction can refer to one without locking it.
 """
@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.destinations import delete_destination
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import HISTORY_US
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -35,7 +37,7 @@ class RecordPurge:
         self._chunk = chunk
         self._dry_run = dry_run
         self.counts: Counter[str] = Counter()
-        """The number of deleted ``workers``, ``replays`` and ``pauses``."""
+        """The number of deleted ``workers``, ``replays``, ``pauses`` and ``removed_endpoints``."""
 
     def steps(self) -> Iterator[None]:
         """Delete the records, yielding after each transaction."""
@@ -49,6 +51,20 @@ class RecordPurge:
         ):
             yield from self._purge_replays(replays)
             yield from self._purge_workers(workers)
+
+    def purge_removed_endpoints(self, removed_by: int) -> Iterator[None]:
+        """Delete the destinations that were removed by a time and have no deliveries, yielding after each."""
+
+        def delete(destination_id: str, tx: Tx, now: int) -> bool:
+            tx.rows(sql("purge_begin"))
+            is_deleted = delete_destination(tx, now, destination_id)
+            tx.rows(sql("purge_end"))
+            return is_deleted
+
+        for (destination_id,) in self._read("old_removed_destinations", removed_by):
+            if self._dry_run or self._ledger.transact_sync(partial(delete, destination_id), "purge"):
+                self.counts["removed_endpoints"] += 1
+            yield
 
     def _purge_task_results(self) -> Iterator[None]:
         while not self._dry_run and (self._read("task_results_oldest")[0][0] or self._now) <= self._task_cutoff:

@@ -174,6 +174,12 @@ SELECT d.seq, EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destinat
 FROM {schema}.delivery d WHERE d.event_seq = $1::bigint
 ORDER BY d.seq
 
+-- name: erasure_excerpts
+-- Clear the responses to an event, which may quote it. Without a status, the column has an error class. $1 event_seq
+UPDATE {schema}.attempt SET excerpt = NULL
+WHERE seq IN (SELECT d.seq FROM {schema}.delivery d WHERE d.event_seq = $1::bigint)
+  AND status IS NOT NULL AND excerpt IS NOT NULL
+
 -- name: erasure_payload
 -- $1 event_seq $2 now $3 an empty payload
 UPDATE {schema}.event SET payload = $3::bytea, purged_at = $2::bigint WHERE event_seq = $1::bigint

@@ -1,4 +1,4 @@
--- Ledger retention of the records of workers, replays and pauses.
+-- Ledger retention of the records of workers, replays, pauses and removed destinations.
 
 -- name: old_workers
 -- Workers that were last seen by a cutoff, except those of schedules. The newest is kept because SQLite and `ledger
@@ -51,6 +51,12 @@ WHERE redrive = $1::bigint AND dead_letter <= (
 -- Delete a replay that has no items left. $1 redrive
 DELETE FROM {schema}.redrive
 WHERE redrive = $1::bigint AND NOT EXISTS (SELECT 1 FROM {schema}.redrive_item WHERE redrive = $1::bigint)
+
+-- name: old_removed_destinations
+-- Destinations that were removed by a cutoff and have no deliveries. $1 cutoff
+SELECT t.destination_id FROM {schema}.destination t
+WHERE t.enabled = 0 AND t.name LIKE '%~removed%' AND t.disabled_at <= $1::bigint
+  AND (SELECT min(d.seq) FROM {schema}.delivery d WHERE d.destination = t.destination_id) IS NULL
 
 -- name: old_pauses
 -- Pauses that ended by a cutoff and have given their deliveries' ages back. $1 cutoff

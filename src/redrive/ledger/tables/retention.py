@@ -54,6 +54,9 @@ class RetentionRules(Record):
         "How long a deleted delivery's idempotency key is remembered. Must be at least as long as the other periods.",
         DEFAULT_TOMBSTONE_US,
     )
+    removed_endpoints: int | None = _period(
+        "Retention period for removed endpoints and destinations. Each also stays until its last delivery is deleted."
+    )
 
     def __post_init__(self) -> None:
         for name, period_us in self.items():
@@ -61,6 +64,12 @@ class RetentionRules(Record):
                 raise ConfigError(
                     f"retention: {name} must be at least {duration_text(MIN_RETENTION_US)}", param="retention"
                 )
+        if self.removed_endpoints is not None and self.shortest is None:
+            raise ConfigError(
+                "retention: removed_endpoints requires a period for deliveries, which keep their endpoint",
+                param="retention",
+                hint="also set delivered, no_op, dead and cancelled",
+            )
         longest = self.longest
         if self.identity is not None and self.identity < longest:
             raise ConfigError(
@@ -101,8 +110,9 @@ class RetentionRules(Record):
         return cls(**periods)
 
     def items(self) -> Iterator[tuple[str, int | None]]:
-        """Return each rule as a (name, microseconds) pair."""
-        return ((field.name, getattr(self, field.name)) for field in fields(self))
+        """Return each rule as a (name, microseconds) pair, except an unset one that 0.6.0 could not parse."""
+        rules = ((field.name, getattr(self, field.name)) for field in fields(self))
+        return (rule for rule in rules if rule != ("removed_endpoints", None))
 
     def of(self, disposition: Disposition) -> int | None:
         """Return the retention period in microseconds for a final state, or None for forever."""
@@ -168,6 +178,8 @@ class PurgeCounts(Record):
     """Number of finished replays deleted."""
     pauses: int = 0
     """Number of ended pauses deleted."""
+    removed_endpoints: int = 0
+    """Number of removed endpoints and destinations deleted."""
 
     @property
     def deliveries(self) -> int:
@@ -178,7 +190,8 @@ class PurgeCounts(Record):
     def anything(self) -> bool:
         """Whether the ledger was, or would be, changed."""
         tombstones = self.identities_forgotten + self.events_forgotten
-        return any((self.deliveries, self.events, tombstones, self.workers, self.replays, self.pauses))
+        records = self.workers + self.replays + self.pauses + self.removed_endpoints
+        return any((self.deliveries, self.events, tombstones, records))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,93 @@
+"""``sweep erase``: erase a tenant's or a person's archived rows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.output import Output, plural
+from redrive.cli.session import CliSession
+from redrive.errors import InvalidInput
+from redrive.process.dry_run import current_dry_run, describe_change
+
+if TYPE_CHECKING:
+    from redrive.cleanup.requested_erasure import ArchiveErasureReport
+
+EXIT_REMAINING = 5
+
+
+def erase(
+    session: CliSession,
+    name: Annotated[
+        str, typer.Argument(help="Tenant of the rows, or all for policies without tenants", metavar="TENANT")
+    ],
+    table: Annotated[
+        str | None, typer.Option("--table", help="Table of the row that --key identifies", metavar="TABLE")
+    ] = None,
+    key: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--key",
+            help="Erase only the rows with this value, and rows that refer to them; repeat for a composite key",
+            metavar="COLUMN=VALUE",
+        ),
+    ] = None,
+    reason: WhyNot = None,
+    yes: Yes = False,
+) -> int | None:
+    """Delete a tenant's or a person's archived rows permanently. Without --reason, only shows a preview.
+
+    Exits with 5 if a legal hold, a reference or an error keeps some records. Safe to repeat.
+
+    Example: redrive sweep erase acme --table users --key id=42 --reason "request 4711"
+    """
+    output, sweeps, values = session.out, session.backend(handlers=True).sweeps, _parse_key(key) if key else None
+    if reason is not None:
+        check_reason(reason)
+    if reason is None or not yes or current_dry_run() is not None:
+        report = sweeps.preview_erase(name, table=table, key=values)
+        if output.is_table or reason is None:
+            _print_report(output, report)
+        if reason is None:
+            output.note("preview only; pass --reason to erase the records")
+            return 0
+        describe_change(preview=report.as_dict())
+        output.confirm(f"delete {plural(report.erased, 'archived record')} of tenant {name} permanently?", yes=yes)
+    report = sweeps.erase(name, table=table, key=values, reason=reason, actor=session.actor)
+    _print_report(output, report)
+    return EXIT_REMAINING if report.remaining or report.problems else 0
+
+
+def _parse_key(pairs: list[str]) -> dict[str, str]:
+    values = {column: value for column, _, value in (pair.partition("=") for pair in pairs) if value}
+    if len(values) < len(pairs):
+        raise InvalidInput(
+            "each --key needs a different column and a value", param="key", hint="for example: --key id=42"
+        )
+    return values
+
+
+def _print_report(output: Output, report: ArchiveErasureReport) -> None:
+    if not output.is_table:
+        output.document(report.as_dict())
+        return
+    verb = "would erase" if report.preview else "erased"
+    headings = ["SWEEP", verb.upper(), "HELD", "REFERENCED"]
+    if rows := [[row.sweep, f"{row.erased:,}", f"{row.held:,}", f"{row.referenced:,}"] for row in report.sweeps]:
+        output.table(headings, rows, right=headings[1:])
+    output.line(
+        f"{verb} {plural(report.erased, 'archived record')} of tenant {report.tenant}; {report.remaining:,} must stay"
+    )
+    if report.withheld_jobs:
+        output.warn(f"withheld {plural(report.withheld_jobs, 'after_delete job')}, because live rows reuse the keys")
+    if report.unsearched_tables:
+        output.warn(
+            f"not fully searched, because no known reference leads there: {', '.join(report.unsearched_tables)}; "
+            "repeat the command with --table and --key for each table that can mention the key"
+        )
+    if report.shared_policies:
+        output.warn(f"not searched, because their rows belong to the tenant all: {', '.join(report.shared_policies)}")
+    for problem in report.problems:
+        output.warn(problem)

@@ -1,0 +1,16 @@
+"""Erasing tenants over the REST API."""
+
+from __future__ import annotations
+
+from redrive.client.remote import RemoteService, remote
+from redrive.erasure.service import Erasures
+
+
+class RemoteErasures(RemoteService):
+    """Blocking client for :class:`~redrive.erasure.service.Erasures`, which documents the arguments."""
+
+    preview = remote(Erasures.preview)
+    start = remote(Erasures.start)
+    advance = remote(Erasures.advance)
+    show = remote(Erasures.show)
+    unfinished = remote(Erasures.unfinished)

@@ -1,0 +1,78 @@
+"""The step of a tenant's erasure that covers redrive's tables in the swept databases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import sqlalchemy as sa
+
+from redrive.cleanup.archive_tables import OUTBOX, are_installed
+from redrive.cleanup.known_policies import KnownPolicies
+from redrive.cleanup.positions import close_tenant_partitions
+from redrive.cleanup.requested_erasure import ArchiveErasure, ArchiveErasureReport
+from redrive.cleanup.tables import PARTITION
+from redrive.erasure.records import ErasureRemainder, ErasureStepResult
+
+_CALL_S: Final = 1.0
+"""Time after which a call returns, so that its progress is recorded."""
+_REASONS: Final = {
+    "held_archive": "a legal hold keeps these archived records; erase the tenant again after it is released",
+    "referenced_archive": "other archived records refer to these, and could not be restored without them",
+    "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
+    "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
+}
+
+
+class TenantArchives:
+    """Erases a tenant's archives in every known swept database. ``now`` returns ledger time."""
+
+    def __init__(self, known: KnownPolicies, now: Callable[[], int]) -> None:
+        self._known, self._now = known, now
+
+    def preview(self, tenant: str) -> ErasureStepResult:
+        """Count the archived records that would be erased, and those that would stay."""
+        erasure = ArchiveErasure(self._known, tenant, is_customer=True)
+        return _step_result(erasure, erasure.run(preview=True))
+
+    def erase(self, tenant: str, actor: str, reason: str) -> ErasureStepResult:
+        """End the tenant's part in running sweeps, and erase some of its archived records."""
+        erasure = ArchiveErasure(self._known, tenant, is_customer=True)
+        for target in erasure.databases:
+            with erasure.reporting_problems():
+                close_tenant_partitions(target, erasure.notations, self._now())
+        return _step_result(erasure, erasure.run(preview=False, time_limit_s=_CALL_S))
+
+
+def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> ErasureStepResult:
+    counts = {"archived_records": report.erased}
+    if erasure.has_more:
+        return ErasureStepResult(counts=counts, done=False)
+    partition_count, handlers = 0, set[str]()
+    for target in erasure.databases:
+        with erasure.reporting_problems(), target.read_transaction() as db:
+            partition_count += (
+                db.scalar(sa.select(sa.func.count()).where(PARTITION.c.tenant.in_(erasure.notations))) or 0
+            )
+            if are_installed(db):
+                handlers.update(db.scalars(sa.select(OUTBOX.c.handler).where(OUTBOX.c.tenant.in_(erasure.notations))))
+    obstacles = [f"the archives: {problem}" for problem in dict.fromkeys(erasure.problems)]
+    if handlers:
+        obstacles.append(f"a worker to run the after_delete jobs of {', '.join(sorted(handlers))}")
+    return ErasureStepResult(
+        counts=counts,
+        remaining=[remainder for remainder in _remainders(report, partition_count) if remainder.count != 0],
+        done=not obstacles,
+        waiting_for="; ".join(obstacles) or None,
+    )
+
+
+def _remainders(report: ArchiveErasureReport, partition_count: int) -> Iterator[ErasureRemainder]:
+    def remainder(kind: str, count: int | None, name: str | None = None) -> ErasureRemainder:
+        return ErasureRemainder(kind=kind, count=count, reason=_REASONS[kind], name=name)
+
+    for sweep in report.sweeps:
+        yield remainder("held_archive", sweep.held, sweep.sweep)
+        yield remainder("referenced_archive", sweep.referenced, sweep.sweep)
+    yield from (remainder("shared_archive", None, policy) for policy in report.shared_policies)
+    yield remainder("sweep_receipts", partition_count)
