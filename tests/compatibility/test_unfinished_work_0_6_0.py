@@ -77,6 +77,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             assert app.results.wait(unfinished["pending"], 10) == f"{UUID(int=8)!r} {{'request': 8}}"
             assert [batch.state for batch in app.batches.list(tenant="globex").items] == ["succeeded"]
             assert app.endpoints("globex").get(endpoint.id).status != "failing"
+            app.sweeps.install()
             assert app.sweeps.restore("notes:2026-01-01T00:00Z", reason="mistake").restored == 1
             assert app.operations.verify().problems == ()
             assert app.audit.verify(checkpoint).ok

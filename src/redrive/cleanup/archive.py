@@ -136,7 +136,7 @@ class Archiver:
 
     def _copy_originals(self, parameters: dict[str, Any]) -> None:
         """Make a temporary copy of the batch's rows, before the first statement fires triggers that may change them."""
-        root = sa.delete(self._rows.conditions.table).where(self._rows.matches_keys)
+        root: Any = sa.delete(self._rows.conditions.table).where(self._rows.matches_keys)
         nodes, deletions = [*self._graph.deletion_order, self._graph.root], [*self._rows.child_deletions, root]
         for node, deletion in zip(nodes, deletions, strict=True):
             if node.table in self._plan.changeable_tables:

@@ -69,7 +69,7 @@ def _stored_form(dialect: Dialect, value: ColumnElement[Any]) -> ColumnElement[A
 
 
 def _join(dialect: Dialect, values: list[ColumnElement[Any]]) -> ColumnElement[Any]:
-    length, padding = sa.literal_column(str(_KEY_LENGTH // len(values))), sa.literal_column("'0. '")
+    length, padding = sa.literal_column(str(_KEY_LENGTH // len(values)), sa.Integer), sa.literal_column("'0. '", TEXT)
     texts: list[ColumnElement[Any]] = [
         func.lower(func.substr(value, sa.literal_column("1"), length)) for value in values
     ]
