@@ -125,8 +125,8 @@ class _SampleTrial:
         graph = self._rows.graph
         if not graph.is_postgres or self._policy.archive_us is None:
             return Counter()
-        counts = db.execute(statement("deleted_row_counts"))
-        return Counter({row.table_name: row.deleted for row in counts if row.table_name not in graph.deleted_tables})
+        counts = db.execute(statement("deleted_row_counts"), {"excluded": list(graph.deleted_tables)})
+        return Counter({row.table_name: int(row.deleted) for row in counts})
 
     def _restore(self, db: Connection, sweep: str) -> Iterator[PolicyFinding]:
         report = rehearse_restore(db, self._policy, sweep)

@@ -68,7 +68,9 @@ WHERE contype = 'f' AND conrelid = CAST(:name AS regclass) AND CAST(:columns AS 
 SELECT quote_ident(current_user) WHERE row_security_active(to_regclass(:name))
 
 -- name: deleted_row_counts (postgres)
--- The rows that this session has recently deleted from each application table, including those that triggers deleted.
-SELECT replace(CAST(CAST(relid AS regclass) AS text), '"', '') AS table_name, n_tup_del AS deleted
+-- The rows that this session and its triggers have recently deleted from each application table outside :excluded.
+SELECT CAST(coalesce(pg_partition_root(relid), CAST(relid AS regclass)) AS text) AS table_name, sum(n_tup_del) AS deleted
 FROM pg_stat_xact_user_tables
 WHERE n_tup_del > 0 AND relname !~ '^redrive_'
+    AND replace(CAST(CAST(relid AS regclass) AS text), '"', '') <> ALL (CAST(:excluded AS text[]))
+GROUP BY 1
