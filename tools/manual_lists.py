@@ -68,6 +68,7 @@ AUDIT_DETAILS = {
     "redrive.approve redrive.done redrive.end redrive.halt redrive.plan redrive.rate redrive.reject redrive.resume "
     "redrive.start": "Replay ID | The digest, with the state, rate or result",
     "retention.purged": "`ledger` | Deleted counts, rules, duration, and open dead letters kept (`held`)",
+    "retention.holds_retired": "`cleanup` | The forgotten policies, and the legal hold sources that were retired",
     "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",
     "schedule.paused schedule.removed schedule.resumed schedule.triggered": "`schedule NAME` | The requested runs, "
     "and a removed schedule's handler and timing",

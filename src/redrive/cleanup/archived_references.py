@@ -87,6 +87,6 @@ def _can_search_archives(catalog: SchemaCatalog, tables: set[str]) -> bool:
             raise ConfigError(
                 f"policy {name} archives rows of {table}, but this role cannot look up the rows that they refer to",
                 param="cleanup",
-                hint=f"GRANT SELECT ON {', '.join(map(catalog.qualified_names.__getitem__, names))} TO this role",
+                hint=f"grant this role read access to {' and '.join(catalog.qualified_names[name] for name in names)}",
             )
     return False

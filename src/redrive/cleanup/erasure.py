@@ -84,7 +84,9 @@ class Eraser:
         selected = all_records if records is None else all_records.intersection(records)
         held = self._find_held(db, batch, lock=True)
         remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
-        erased = selected - _reachable(remaining, batch.internal_references() if remaining else {})
+        if remaining:
+            remaining = _reachable(remaining, batch.internal_references())
+        erased = selected - remaining
         withheld_jobs = sum(_add_jobs(db, batch, AfterDelete(**job), erased) for job in header.after_delete or ())
         if withheld_jobs:
             _log.warning(
