@@ -144,3 +144,22 @@ def test_erasing_a_person_includes_the_rows_that_refer_to_them_within_the_tenant
         assert swept.notes("log") == [3, 4]
         assert [entry.action for entry in app.audit.export()].count("sweep.erased") == 2
         assert find_text(read_tables(swept.ledger), "lovelace") == {}
+
+
+@pytest.mark.full
+def test_erasing_by_another_column_follows_a_declared_child_into_its_own_archive(swept):
+    swept.make()
+    add_notes(swept, 1, 2)
+    swept.do(
+        "ALTER TABLE note ADD email TEXT",
+        "UPDATE note SET email = 'ada@example.com' WHERE id = 1",
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, tenant TEXT NOT NULL, at {swept.time} NOT NULL, note INTEGER)",
+        "CREATE INDEX line_age ON line (tenant, at, id)",
+        "CREATE INDEX line_note ON line (note)",
+        "INSERT INTO line SELECT 10 * id, tenant, at, id FROM note",
+    )
+    children = [{"table": "line", "column": "note"}]
+    with swept.app(notes={**UNHELD, "children": children}, lines={**UNHELD, "table": "line"}) as app:
+        lines, notes = run_sweep(app, "lines"), run_sweep(app)
+        app.sweeps.erase("acme", table="note", key={"email": "ada@example.com"}, reason="request")
+        assert (archived_ids(app, notes), archived_ids(app, lines, "line")) == ([2], [20])

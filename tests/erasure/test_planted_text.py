@@ -84,5 +84,6 @@ def test_no_table_keeps_any_text_of_an_erased_tenant(saas, planters, tmp_path, m
 def test_no_table_keeps_an_erased_tenants_sent_consumed_or_imported_messages(saas, planters, sqs_url, tmp_path):
     for planter in planters:
         planter.messages(sqs_url, tmp_path)
+        saas.clock.advance("10m")  # the import command runs on the real clock
     assert len(erase_and_scan(saas, *planters)["foreign_letter"]) == 2
     assert len(read_tables(saas.url)["foreign_letter"]) == 1

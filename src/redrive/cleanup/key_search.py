@@ -16,14 +16,14 @@ from redrive.cleanup.archive_format import RecordKey, live_columns
 from redrive.cleanup.archive_store import StoredPart, read_entries, read_parts
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.graph import TableLink
-from redrive.cleanup.links import declared_path, lineages
+from redrive.cleanup.links import declared_path, lineages, set_null_links
 from redrive.cleanup.references import SchemaCatalog
 from redrive.errors import ConfigError, InvalidInput
 
 _Values = tuple[str | None, ...]
 
 
-class _Lookup(NamedTuple):
+class _RowLookup(NamedTuple):
     """A search for the rows of ``table`` that have one of ``keys`` in ``columns``."""
 
     table: str
@@ -67,7 +67,7 @@ class KeySearch:
         if any(_split_field(name, columns)[0] not in columns for name in key):
             hint = f"its columns are {', '.join(sorted(columns))}"
             raise InvalidInput(f"the key names a column that {table} does not have", param="key", hint=hint)
-        lookups = [_Lookup(table, tuple(key), {tuple(map(_comparable, key.values()))}, is_owned=True)]
+        lookups = [_RowLookup(table, tuple(key), {tuple(map(_comparable, key.values()))}, is_owned=True)]
         visited: dict[tuple[str, tuple[str, ...], bool], set[_Values]] = {}
         for lookup in lookups:  # grows while it is read
             kind = lookup.table, lookup.columns, lookup.is_owned
@@ -77,7 +77,7 @@ class KeySearch:
                 lookups += self._search(lookup._replace(keys=new_keys))
         return True
 
-    def _search(self, lookup: _Lookup) -> Iterator[_Lookup]:
+    def _search(self, lookup: _RowLookup) -> Iterator[_RowLookup]:
         """Collect the records of the matching rows, and yield the lookups of the rows that refer to them."""
         matches = {}
         for part in self._parts_of(lookup.table):
@@ -88,13 +88,13 @@ class KeySearch:
         for link, is_owned in self._links_to(lookup.table) if lookup.is_owned else ():
             referring = {referred: column for column, referred in link.pairs}
             if set(lookup.columns) <= set(referring):  # the referred row need not be in the archive
-                yield _Lookup(link.table, tuple(referring[name] for name in lookup.columns), lookup.keys, is_owned)
+                yield _RowLookup(link.table, tuple(referring[name] for name in lookup.columns), lookup.keys, is_owned)
                 continue
             keys: set[_Values] = set()
             for part, numbers in matches.items():
                 rows = self._read(part, link.referred)
                 keys.update(rows[number] for number in numbers if number in rows)
-            yield _Lookup(link.table, link.columns, keys, is_owned)
+            yield _RowLookup(link.table, link.columns, keys, is_owned)
 
     def _links_to(self, table: str) -> Iterator[tuple[TableLink, bool]]:
         """Yield each reference to a table, and whether its rows cannot exist without the row that they refer to."""
@@ -103,7 +103,10 @@ class KeySearch:
         for key in self._catalog.to(table):
             is_owned = key.action == "CASCADE" or set(key.columns) <= self._catalog.not_null_columns(key.table)
             yield TableLink(key.table, key.columns, key.to, key.referred), is_owned
-        yield from ((link, True) for link in self._children if self._catalog.overlap(link.parent, table))
+        for link, is_owned in self._children:
+            # With a condition, the column may also contain the keys of other tables.
+            if link.where is None and self._catalog.overlap(link.parent, table):
+                yield link, is_owned
 
     def _parts_of(self, table: str) -> list[StoredPart]:
         names = self._catalog.parts(table) if live_columns(self._db, table) else [table]
@@ -121,13 +124,14 @@ class KeySearch:
         }
 
 
-def _declared_links(catalog: SchemaCatalog) -> Iterator[TableLink]:
-    """Yield the policies' children. Those with a condition are left out, since their column may name other tables."""
+def _declared_links(catalog: SchemaCatalog) -> Iterator[tuple[TableLink, bool]]:
+    """Yield the links of the policies' children, and whether each child is deleted with its parent."""
     for policy in (record.policy for records in catalog.policy_records.values() for record in records):
         for lineage in lineages(policy.children):
             with suppress(ConfigError):  # the schema has changed since the policy was written
-                if (link := declared_path(catalog, policy, lineage)[-1]).where is None:
-                    yield link
+                yield declared_path(catalog, policy, lineage)[-1], True
+        with suppress(ConfigError):
+            yield from ((link, False) for link in set_null_links(catalog, policy))
 
 
 def _table_of(part: StoredPart) -> str:

@@ -125,7 +125,10 @@ class ArchiveErasure:
         batches: dict[str, tuple[SweptDatabase, str]] = {}  # by ID, because two URLs can name the same database
         for target in self.databases:
             with self.reporting_problems(), target.read_transaction() as db:
-                batches |= {batch.id: (target, batch.policy) for batch in self._list_batches(db)}
+                for batch in self._list_batches(db):
+                    # Holds can be evaluated only through the search path of the batch's own policy.
+                    if batch.id not in batches or self._known.database_of(batch.policy) is target:
+                        batches[batch.id] = target, batch.policy
         for batch_id, (target, policy) in batches.items():
             if self._records is not None and batch_id not in self._records:
                 continue

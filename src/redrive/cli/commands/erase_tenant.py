@@ -32,7 +32,7 @@ def erase_tenant(
     This cannot be undone. Your application's live tables are not changed. Exits with 5 if the erasure is unfinished:
     workers then continue it, and so does running the command again.
 
-    Example: redrive ledger erase-tenant acme --reason "account closed, ticket 4711"
+    Example: redrive ledger erase-tenant acme --reason "ticket 4711"
     """
     output, backend = session.out, session.backend(handlers=True)
     if reason is not None:
