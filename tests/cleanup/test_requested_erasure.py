@@ -8,7 +8,7 @@ from tests.support.table_scan import find_text, read_tables
 
 from redrive import InvalidInput, NotFound, Redrive
 
-pytestmark = [pytest.mark.promise("archive-erasure-on-request"), pytest.mark.full_except("sqlite")]
+pytestmark = pytest.mark.promise("archive-erasure-on-request")
 UNHELD = {**ARCHIVED, "holds": False}
 
 
@@ -20,6 +20,7 @@ def erase_acme(app):
     return app.erase_tenant("acme", reason="account closed", wait=0)
 
 
+@pytest.mark.full_except("sqlite")
 def test_erasing_a_tenant_keeps_held_records_live_rows_and_other_tenants_even_without_the_policy(swept):
     swept.make()
     add_notes(swept, 1, 2)
@@ -42,6 +43,7 @@ def test_erasing_a_tenant_keeps_held_records_live_rows_and_other_tenants_even_wi
 
 
 @pytest.mark.slow
+@pytest.mark.full_except("sqlite")
 def test_erasure_finishes_only_after_the_after_delete_jobs_have_run(swept):
     swept.make()
     add_notes(swept, 1, 2)
@@ -55,7 +57,7 @@ def test_erasure_finishes_only_after_the_after_delete_jobs_have_run(swept):
         assert (app.operations.search().items, swept.count("redrive_outbox")) == ([], 0)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_running_sweep_ends_without_archiving_more_rows_of_an_erased_tenant(swept):
     swept.make()
     add_notes(swept, 1)
@@ -70,7 +72,7 @@ def test_running_sweep_ends_without_archiving_more_rows_of_an_erased_tenant(swep
         assert (swept.notes(), archived_ids(app, sweep)) == ([1], [2])
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_unreachable_database_leaves_the_erasure_unfinished(swept, monkeypatch, tmp_path):
     swept.make()
     add_notes(swept, 1)
@@ -86,7 +88,7 @@ def test_unreachable_database_leaves_the_erasure_unfinished(swept, monkeypatch, 
         assert (report.state, report.counts["archived_records"]) == ("done", 1)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_customer_named_all_does_not_own_the_rows_of_a_policy_without_tenants(swept):
     swept.make()
     swept.do("CREATE INDEX note_at ON note (at, id)")
@@ -100,6 +102,7 @@ def test_customer_named_all_does_not_own_the_rows_of_a_policy_without_tenants(sw
 
 
 @pytest.mark.slow
+@pytest.mark.full_except("sqlite")
 def test_erasing_a_person_includes_the_rows_that_refer_to_them_within_the_tenant(swept):
     swept.make()
     columns = f"id INTEGER PRIMARY KEY, tenant VARCHAR(40) NOT NULL, at {swept.time} NOT NULL DEFAULT '2020-01-01'"

@@ -53,8 +53,7 @@ def test_mistyped_tenant_is_refused_but_an_erasure_can_be_repeated(tmp_path):
         assert [app.erase_tenant(42, reason="account closed").counts["deliveries"] for _ in range(2)] == [1, 0]
 
 
-@pytest.mark.slow
-@pytest.mark.full_except("sqlite")
+@pytest.mark.full
 def test_commands_delete_nothing_without_a_reason_and_a_confirmation(shop):
     shop.settings(POLICY + 'archive = "30d"\n')
     held, requested, _ = shop.add("acme", 400, 3)
