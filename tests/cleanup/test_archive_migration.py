@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable
 from contextlib import closing, nullcontext
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 from tests.cleanup.archive_support import (
@@ -166,3 +167,23 @@ def test_value_above_the_limit_of_jsonb_is_migrated(swept: Swept, released: Rele
         assert app.sweeps.restore(FIRST, reason="mistake").restored == 950
     with swept.engine.begin() as db:
         assert db.exec_driver_sql(f"SELECT count(*) FROM note WHERE body = {body}").scalar_one() == 950
+
+
+def test_upgrade_is_refused_while_it_would_break_a_backup_role(swept_postgres: Swept, released: Released) -> None:
+    swept = swept_postgres
+    swept.make()
+    add_notes(swept, 1)
+    released(swept, "install(); sweep(1)")
+    with (
+        Redrive(swept.ledger, cleanup={"notes": {**ARCHIVED, "database": swept.url}}) as app,
+        role_url(swept, "pg_read_all_data") as backup_url,
+    ):
+        app.init()
+        grant = f"ALTER ROLE {urlsplit(backup_url).username} BYPASSRLS"
+        with pytest.raises(ConfigError) as refusal:
+            app.sweeps.install()
+        assert grant in refusal.value.hint
+        assert grant in app.sweeps.install_sql()
+        swept.do(grant)
+        app.sweeps.install()
+        assert "redrive_archive_row_data" in subprocess.check_output(["pg_dump", backup_url], text=True)

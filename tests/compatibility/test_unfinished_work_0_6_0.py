@@ -7,6 +7,7 @@ import json
 import runpy
 import time
 from pathlib import Path
+from unittest import mock
 from uuid import UUID
 
 import psycopg
@@ -46,6 +47,9 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
         "4",
     }
     monkeypatch.chdir(folder)
+    clock = soon_after(before)
+    # On SQLite, the host's clock decides whether the recorded secret's overlap has ended.
+    monkeypatch.setattr("redrive.webhooks.handler.time", mock.Mock(wraps=time, time_ns=lambda: clock() * 1000))
     with receiver() as server:
         monkeypatch.setenv("REDRIVE_LEDGER", url)
         monkeypatch.setenv("PORT", str(server.port))
@@ -53,7 +57,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
         if shop_url != url:
             for policy in shop["CLEANUP"].values():
                 policy["database"] = shop_url
-        with shop["build"](clock=soon_after(before))[0] as app:
+        with shop["build"](clock=clock)[0] as app:
             app.init()
             assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
             checkpoint = app.audit.verify().checkpoint

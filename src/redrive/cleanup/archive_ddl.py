@@ -54,6 +54,12 @@ class ArchiveDdl:
         yield from ddl.render_script("create_conversion_triggers", **names)
         yield ddl.render_template("create_layout_index", **names)
 
+    def backup_roles(self) -> list[str]:
+        """Return the quoted roles for which ``pg_dump`` would start to fail after :meth:`create_tables`."""
+        if not self._views or self._ddl.exists(ARCHIVE_ROW):
+            return []
+        return list(self._db.scalars(statement("backup_roles")))
+
     def create_indexes(self, graphs: Collection[Graph]) -> Iterator[str]:
         """Yield the statements that create the missing indexes, including those on keys and references."""
         ddl, dialect = self._ddl, self._dialect

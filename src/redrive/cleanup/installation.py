@@ -57,9 +57,26 @@ class SchemaChange:
     """A description of each hold source that stops protecting rows."""
     forgotten: Collection[str] = ()
     """The policies to forget that had a retired hold source or a guard."""
+    backup_roles: Sequence[str] = ()
+    """The read-only roles that could no longer dump the database, because the archive gets row-level security."""
+    is_archive_upgrade: bool = False
+
+    @property
+    def backup_warning(self) -> str:
+        """A description of the effect on ``backup_roles``."""
+        return f"row-level security on the archive makes pg_dump fail for {', '.join(self.backup_roles)}"
+
+    @property
+    def backup_hint(self) -> str:
+        """The statements that keep backups working."""
+        grants = "; ".join(f"ALTER ROLE {role} BYPASSRLS" for role in self.backup_roles)
+        return f"for each role that takes backups, run: {grants}"
 
     def apply(self, db: Connection, *, allow_published: bool = False) -> None:
-        """Execute the statements. Raises :class:`ConfigError` if that could stop a logical replication subscriber."""
+        """Execute the statements. Raises :class:`ConfigError` if that could stop logical replication or backups."""
+        if self.backup_roles and self.is_archive_upgrade:
+            hint = f"{self.backup_hint}; to upgrade without that, apply the output of `redrive sweep install --sql`"
+            raise ConfigError(self.backup_warning, param="cleanup", hint=hint + ", and then repeat this command")
         if self.publications and not allow_published:
             raise ConfigError(
                 f"publication {', '.join(self.publications)} includes the redrive_* tables,"
@@ -132,7 +149,16 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     statements += write_records(ddl, [*map(build_record, graphs), *adopted], catalog.policy_records)
     forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted}
-    return SchemaChange(statements, publications, unguarded, kept_guards, describe_sources(retired), forgotten)
+    return SchemaChange(
+        statements=statements,
+        publications=publications,
+        unguarded=unguarded,
+        kept=kept_guards,
+        retired=describe_sources(retired),
+        forgotten=forgotten,
+        backup_roles=ArchiveDdl(db, ddl).backup_roles() if has_archive else (),
+        is_archive_upgrade=ddl.exists(ARCHIVE),
+    )
 
 
 def _unrecorded_archives(catalog: SchemaCatalog, policies: set[str]) -> list[PolicyRecord]:

@@ -64,17 +64,7 @@ class Lifecycle:
                 if retired:
                     audit(retired)
             target.alter_schema(partial(install, target, policies))
-            change = changes[target]
-            for source in change.retired:
-                _log.warning("ended a legal hold source: %s", source)
-            for table in change.unguarded:
-                _log.warning("removed a guard that no policy needs from %s", table)
-            for policy, tables in change.kept.items():
-                _log.warning(
-                    "kept the guard on %s for policy %s, which this application does not define;"
-                    " if the policy was deleted and its legal holds should end, run: redrive sweep install --forget %s",
-                    *(", ".join(tables), policy, policy),
-                )
+            _log_effects(changes[target])
         _warn_if_unmatched(forget, changes.values())
         for target in changes:
             while migrate_next(target):
@@ -137,6 +127,8 @@ class Lifecycle:
                 comments.append(f"They are for the database of: {', '.join(policy.name for policy in policies)}.")
             if change.publications:
                 comments.append(f"Run them on every subscriber of {', '.join(change.publications)} first.")
+            if change.backup_roles:
+                comments.append(f"Warning: {change.backup_warning}; {change.backup_hint}")
             comments += [f"They end a legal hold source: {source}" for source in change.retired]
             header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
             sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
@@ -157,6 +149,21 @@ def _apply(db: Connection, change: SchemaChange, *, allow_published: bool = Fals
             hint="run the command as the installing role, which owns redrive's tables and the hold tables,"
             " or print the statements with --sql and run them as that role",
         ) from exc
+
+
+def _log_effects(change: SchemaChange) -> None:
+    if change.backup_roles:
+        _log.warning("%s; %s", change.backup_warning, change.backup_hint)
+    for source in change.retired:
+        _log.warning("ended a legal hold source: %s", source)
+    for table in change.unguarded:
+        _log.warning("removed a guard that no policy needs from %s", table)
+    for policy, tables in change.kept.items():
+        _log.warning(
+            "kept the guard on %s for policy %s, which this application does not define;"
+            " if the policy was deleted and its legal holds should end, run: redrive sweep install --forget %s",
+            *(", ".join(tables), policy, policy),
+        )
 
 
 def _warn_if_unmatched(forget: Collection[str], changes: Iterable[SchemaChange]) -> None:

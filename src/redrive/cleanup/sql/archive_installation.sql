@@ -32,6 +32,16 @@ coalesce((
     FROM pg_class WHERE pg_class.oid = source
 ), has_table_privilege(CAST(<archive> AS regclass), 'DELETE'))
 
+-- name: backup_roles (postgres)
+-- The read-only roles that can dump every table now, and could not if one had row-level security.
+SELECT quote_ident(rolname) FROM pg_roles AS role
+WHERE rolcanlogin AND NOT (rolsuper OR rolbypassrls) AND has_database_privilege(role.oid, current_database(), 'CONNECT')
+    AND (SELECT bool_and(has_table_privilege(role.oid, pg_class.oid, 'SELECT') AND NOT relrowsecurity
+            AND NOT has_table_privilege(role.oid, pg_class.oid, 'INSERT'))
+        FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+        WHERE relkind = 'r' AND nspname !~ '^pg_' AND nspname <> 'information_schema')
+ORDER BY rolname
+
 -- name: protect_table (postgres)
 ALTER TABLE <table> ENABLE ROW LEVEL SECURITY;
 CREATE POLICY can_read_source ON <table> FOR SELECT USING (<test>);
