@@ -24,6 +24,7 @@ from tests.cleanup.archive_support import (
 )
 from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment
+from tests.support.services.needs import required
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
@@ -186,4 +187,6 @@ def test_upgrade_is_refused_while_it_would_break_a_backup_role(swept_postgres: S
         assert grant in app.sweeps.install_sql()
         swept.do(grant)
         app.sweeps.install()
-        assert "redrive_archive_row_data" in subprocess.check_output(["pg_dump", backup_url], text=True)
+        assert "redrive_archive_row_data" in subprocess.check_output(
+            [required("PostgreSQL") / "pg_dump", backup_url], text=True
+        )
