@@ -100,7 +100,7 @@ def test_chosen_triggers_fire_once_and_only_for_restored_records(swept: Swept) -
         add_trigger(swept, "enqueue", "INSERT ON note", "INSERT INTO queue VALUES (NEW.id)")
         add_trigger(swept, "unlink", "UPDATE OF note ON task", "UPDATE task SET note = NULL WHERE note = 2")
         add_trigger(swept, "retitled", "UPDATE OF title ON task", "DELETE FROM queue")
-        add_trigger(swept, "deleted", "DELETE ON note", "DELETE FROM queue")
+        add_trigger(swept, "deleted", "DELETE ON note", "UPDATE queue SET id = 0")
         preview = undo.app.sweeps.preview_restore(undo.sweep)
         assert [trigger.name for trigger in preview.triggers] == ["enqueue", "unlink"]
         (conflict,) = undo.restore(triggers="fire").conflicts
@@ -389,3 +389,15 @@ def test_restoring_a_tenant_reads_no_other_tenants_batches(swept: Swept) -> None
                 copies = [{**row, **dict.fromkeys(columns, number)} for number in range(100, 10_100)]
                 db.execute(sa.table(table, *map(sa.column, row)).insert(), copies)
         assert restore_cost("zenith") <= 2 * cost_among_two
+
+
+@pytest.mark.full
+def test_restore_is_refused_if_a_trigger_deletes_rows_that_were_not_archived(swept: Swept) -> None:
+    with swept_notes(swept, "CREATE TABLE summary (id INTEGER)") as undo:
+        add_trigger(swept, "lines", "DELETE ON note", "/* DELETE FROM summary */ DELETE FROM line WHERE note = OLD.id")
+        assert undo.app.sweeps.preview_restore(undo.sweep).restored == 2
+        add_trigger(swept, "summaries", "DELETE ON note", 'DELETE FROM "summary" WHERE id = OLD.id')
+        with pytest.raises(Conflict, match="summaries"):
+            undo.restore(triggers="skip")
+        assert swept.notes() == []
+        undo.assert_exact(allow_incomplete=True)

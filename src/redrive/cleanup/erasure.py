@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
-from typing import Any, Final, NamedTuple, TypeVar
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -18,6 +16,7 @@ from sqlalchemy import Connection
 from redrive.cleanup import outbox
 from redrive.cleanup.archive_format import Part, RecordKey, use_exact_text
 from redrive.cleanup.archive_graphs import ArchiveGraph, resolve_archive
+from redrive.cleanup.archive_holds import find_held, reachable
 from redrive.cleanup.archive_store import StoredBatch, paginate_rows, read_entries, read_rows
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.claims import claim, next_due
@@ -30,7 +29,6 @@ from redrive.domain.units import HOUR
 
 RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
-_Vertex = TypeVar("_Vertex")
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -82,10 +80,10 @@ class Eraser:
             return ErasedRecords(set(), set(), set())
         all_records = set(batch.stored.records)
         selected = all_records if records is None else all_records.intersection(records)
-        held = self._find_held(db, batch, lock=True)
+        held = find_held(db, batch, self._open, lock=True)
         remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
         if remaining:
-            remaining = _reachable(remaining, batch.internal_references())
+            remaining = reachable(remaining, batch.internal_references())
         erased = selected - remaining
         withheld_jobs = sum(_add_jobs(db, batch, AfterDelete(**job), erased) for job in header.after_delete or ())
         if withheld_jobs:
@@ -100,7 +98,7 @@ class Eraser:
     def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
         """Return a batch's held records, without locking or changing anything."""
         batch = self._open(db, header)
-        return set() if batch is None else self._find_held(db, batch, lock=False)
+        return set() if batch is None else find_held(db, batch, self._open, lock=False)
 
     def _open(self, db: Connection, header: sa.Row[Any]) -> ExpiringBatch | None:
         """Open a batch, or return None if it is empty."""
@@ -116,31 +114,6 @@ class Eraser:
             self._graphs[key] = resolve_archive(db, policy, header.swept_table, stored.parts)
         return ExpiringBatch(db, header, stored, self._graphs[key])
 
-    def _find_held(self, db: Connection, first: ExpiringBatch, *, lock: bool) -> set[RecordKey]:
-        """Return a batch's held records, following their owners through other batches."""
-        batches: dict[str, ExpiringBatch | None] = {first.header.id: first}
-        held: set[tuple[str, RecordKey]] = set()
-        heirs = defaultdict[tuple[str, RecordKey], set[tuple[str, RecordKey]]](set)
-        pending = [first]
-        for batch in pending:
-            if lock:
-                batch.lock_holds()
-            owners = batch.archived_owners()
-            new_ids = {owner.batch.id for _, owner in owners} - set(batches)
-            headers = sa.select(ARCHIVE).where(ARCHIVE.c.id.in_(new_ids)).order_by(ARCHIVE.c.number)
-            for header in db.execute(headers.with_for_update(read=True) if lock else headers).all() if new_ids else ():
-                batches[header.id] = self._open(db, header)
-            pending += filter(None, map(batches.get, new_ids))
-            if lock and new_ids:  # an owner may have been restored before its batch was locked
-                batch.lock_holds()
-            for record, owner in owners:
-                with suppress(KeyError):  # the owner has just been restored or erased
-                    if owner_batch := batches[owner.batch.id]:
-                        owner_record = owner_batch.stored.record_of(owner.part, owner.number)
-                        heirs[owner.batch.id, owner_record].add((batch.header.id, record))
-            held |= {(batch.header.id, record) for record in batch.held_records()}
-        return {record for batch_id, record in _reachable(held, heirs) if batch_id == first.header.id}
-
 
 def _add_jobs(db: Connection, batch: ExpiringBatch, job: AfterDelete, records: set[RecordKey]) -> int:
     """Write a job for each row of some records to the outbox, and return the number of withheld jobs."""
@@ -154,13 +127,3 @@ def _add_jobs(db: Connection, batch: ExpiringBatch, job: AfterDelete, records: s
                 rows = list(read_rows(db, part, page).values())
                 outbox.add(db, origin, job, [Part(part.position, part.layout, rows, part.source)])
     return withheld_count
-
-
-def _reachable(start: Iterable[_Vertex], edges: Mapping[_Vertex, set[_Vertex]]) -> set[_Vertex]:
-    reached = set(start)
-    pending = list(reached)
-    while pending:
-        successors = edges.get(pending.pop(), set()) - reached
-        reached |= successors
-        pending += successors
-    return reached

@@ -26,7 +26,7 @@ from redrive.cleanup.restore_batch import BatchRestore
 from redrive.cleanup.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restore_options import RestoreOptions
 from redrive.cleanup.restore_schema import LiveSchema
-from redrive.cleanup.restore_triggers import ApplicationTriggers, RestoreTrigger
+from redrive.cleanup.restore_triggers import ApplicationTriggers, RestoreTrigger, TableWrite
 from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.table_resolution import check_resolved_tables
 from redrive.cleanup.tables import PARTITION, SWEEP
@@ -155,6 +155,10 @@ class Restore:
         options.check(catalog)
         self._schema = LiveSchema(catalog, policy, [*map(options.current_layout, layouts(db, sweep, tenants))], options)
         self._triggers = self._checked_triggers(db, self._schema.layouts).fired
+        if not options.allow_incomplete:
+            tables = {layout.table for layout in self._schema.layouts if layout.deleted}
+            deletions = [TableWrite(table=table, event="DELETE", columns=()) for table in tables]
+            ApplicationTriggers(db, deletions).check_deletions(tables)
         self._related_sweeps = self._find_related_sweeps(db)
         self._previewed: set[Hashable] = set()
         """Keys of rows that a preview restored and rolled back. Later batches may still refer to them."""

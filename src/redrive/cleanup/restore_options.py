@@ -25,6 +25,7 @@ class RestoreOptions:
 
     discard_dropped_columns: bool = False
     allow_cross_tenant: bool = False
+    allow_incomplete: bool = False
     triggers: str | None = None
     values: Mapping[str, Any] = field(default_factory=dict)
     rename_tables: Mapping[str, str] = field(default_factory=dict)

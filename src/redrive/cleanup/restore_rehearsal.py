@@ -22,9 +22,16 @@ from redrive.cleanup.restore_triggers import ApplicationTriggers, RestoreTrigger
 def rehearse_restore(db: Connection, policy: RetentionPolicy, sweep: str) -> RestoreReport:
     """Restore a sweep and compare its rows with the archive, in a transaction that the caller rolls back.
 
-    The application's triggers fire.
+    The application's triggers fire. On PostgreSQL, the caller has observed whether they deleted unarchived rows.
     """
-    restore = Restore(db, policy, sweep, None, RestoreOptions(triggers="fire"), preview=False)
+    restore = Restore(
+        db,
+        policy,
+        sweep,
+        None,
+        RestoreOptions(triggers="fire", allow_incomplete=db.dialect.name == "postgresql"),
+        preview=False,
+    )
     batches = sa.select(ARCHIVE.c.id).where(ARCHIVE.c.sweep == sweep).order_by(ARCHIVE.c.number.desc())
     return restore.report(restore.restore_batch(db, archive) for archive in db.scalars(batches).all())
 

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from sqlalchemy import Connection
 
 from redrive.cleanup.columns import quote_table
+from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
 from redrive.errors import ConfigError, Conflict
 from redrive.ledger.records import Record
@@ -27,6 +28,8 @@ _SQLITE_TOKEN: Final = re.compile(
     r"""--[^\n]* | /\*.*?\*/ | ( (?:"[^"]*")+ | (?:'[^']*')+ | (?:`[^`]*`)+ | \[[^]]*] | [\w$]+ )""",
     re.DOTALL | re.VERBOSE,
 )
+_COMMENT: Final = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
+_DELETED_TABLE: Final = re.compile(r'\bdelete\s+from\s+(?:only\s+)?(?:"?\w+"?\.)?[`\[]?("[^"]+"|[\w%]+)')
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -80,6 +83,19 @@ class ApplicationTriggers:
             # The order of creation decides the order of firing, so all of the tables' triggers are created again.
             self._enable = [*(row.disable for row in rows), *(row.sql for row in rows)]
         self.fired = tuple(sorted(fired))
+        self._sources = {(row.name, row.sql) for row in rows if any(row.name == trigger.name for trigger in fired)}
+
+    def check_deletions(self, archived_tables: Iterable[str]) -> None:
+        """Raise :class:`Conflict` if a trigger's own source deletes from a table that is not archived."""
+        archived = {last_name(table).lower() for table in archived_tables}
+        for name, source in sorted(self._sources):
+            tables = {table.strip('"') for table in _DELETED_TABLE.findall(_COMMENT.sub(" ", source.lower()))}
+            if missing := sorted(tables - archived):
+                raise Conflict(
+                    f"trigger {name} deletes rows of {', '.join(missing)}, which the sweep did not archive",
+                    param="allow_incomplete",
+                    hint="pass --allow-incomplete to restore without them; add the table to children for future sweeps",
+                )
 
     def check_choice(self, choice: str | None) -> None:
         """Raise an error if there are triggers, and ``choice`` is missing or needs a privilege that the role lacks."""

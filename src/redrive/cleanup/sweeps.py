@@ -396,6 +396,7 @@ class Sweeps:
         tenant: str | None = None,
         discard_dropped_columns: bool = False,
         allow_cross_tenant: bool = False,
+        allow_incomplete: bool = False,
         triggers: str | None = None,
         values: Mapping[str, Any] | None = None,
         rename_tables: Mapping[str, str] | None = None,
@@ -410,6 +411,7 @@ class Sweeps:
         options = RestoreOptions(
             discard_dropped_columns=discard_dropped_columns,
             allow_cross_tenant=allow_cross_tenant,
+            allow_incomplete=allow_incomplete,
             triggers=triggers,
             values=values or {},
             rename_tables=rename_tables or {},
@@ -429,6 +431,7 @@ class Sweeps:
         tenant: str | None = None,
         discard_dropped_columns: bool = False,
         allow_cross_tenant: bool = False,
+        allow_incomplete: bool = False,
         triggers: str | None = None,
         values: Mapping[str, Any] | None = None,
         rename_tables: Mapping[str, str] | None = None,
@@ -447,6 +450,7 @@ class Sweeps:
             discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
             allow_cross_tenant: Restore references between rows of different tenants. By default they are treated
                 as a sign that a key was reused.
+            allow_incomplete: Restore although a trigger deletes rows of a table that the sweep did not archive.
             triggers: Whether to ``fire`` or ``skip`` the application's triggers and rules. Required if there are any.
             values: Values for columns that were added since, such as ``{"note.rank": 0}``.
             rename_tables: New names of renamed tables, such as ``{"memo": "note"}``.
@@ -464,6 +468,7 @@ class Sweeps:
         options = RestoreOptions(
             discard_dropped_columns=discard_dropped_columns,
             allow_cross_tenant=allow_cross_tenant,
+            allow_incomplete=allow_incomplete,
             triggers=triggers,
             values=values or {},
             rename_tables=rename_tables or {},

@@ -24,7 +24,7 @@ from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.lifecycle.eligibility import skip_reasons
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import precede_newer
-from redrive.ledger.lifecycle.transitions import record_transitions
+from redrive.ledger.lifecycle.transitions import erase_excerpts, record_transitions
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -287,9 +287,7 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     tx.rows(sql("purge_event_lock"), (int_array(tx, [event_seq]),))
     event_seq, is_erased, deliveries = read_event()
     states = lock_states(tx, deliveries)
-    tx.run(sql("purge_begin"))
-    tx.run(sql("erasure_excerpts"), (event_seq,))  # also of a payload that an earlier release erased without them
-    tx.run(sql("purge_end"))
+    erase_excerpts(tx, event_seq)  # also of a payload that an earlier release erased without them
     if is_erased:
         return
     unfinished = [state for state in states if state.disposition <= Disposition.LEASED or state.open_dead_letter]

@@ -21,8 +21,8 @@ WITH RECURSIVE written (table_name, event, columns, relation, is_target) AS (
     SELECT table_name, event, columns, inhrelid, false
     FROM written JOIN pg_inherits ON inhparent = relation JOIN pg_class ON pg_class.oid = inhrelid
     WHERE relispartition OR event = 'UPDATE'
-), fired (table_name, event, relation, kind, name, mode) AS (
-    SELECT table_name, event, relation, 'trigger', tgname, tgenabled
+), fired (table_name, event, relation, kind, name, mode, sql) AS (
+    SELECT table_name, event, relation, 'trigger', tgname, tgenabled, (SELECT prosrc FROM pg_proc WHERE oid = tgfoid)
     FROM written JOIN pg_trigger ON tgrelid = relation
     WHERE tgtype & CASE event WHEN 'INSERT' THEN 4 WHEN 'DELETE' THEN 8 ELSE 16 END > 0 AND (is_target OR tgtype & 1 = 1)
         AND tgname !~ '^redrive_'
@@ -31,11 +31,11 @@ WITH RECURSIVE written (table_name, event, columns, relation, is_target) AS (
             SELECT FROM pg_attribute
             WHERE attrelid = relation AND attnum = ANY (tgattr) AND (attname = ANY (columns) OR attgenerated <> '')))
     UNION
-    SELECT table_name, event, relation, 'rule', rulename, ev_enabled
+    SELECT table_name, event, relation, 'rule', rulename, ev_enabled, pg_get_ruledef(pg_rewrite.oid)
     FROM written JOIN pg_rewrite ON ev_class = relation
     WHERE is_target AND ev_type = CASE event WHEN 'INSERT' THEN '3' WHEN 'DELETE' THEN '4' ELSE '2' END
 )
-SELECT table_name, CAST(name AS text), kind, event,
+SELECT table_name, CAST(name AS text), kind, event, sql,
     format('ALTER TABLE ONLY %s DISABLE %s %I', CAST(relation AS regclass), kind, name) AS disable,
     format(
         'ALTER TABLE ONLY %s ENABLE %s %s %I', CAST(relation AS regclass), CASE mode WHEN 'A' THEN 'ALWAYS' END, kind, name

@@ -28,6 +28,9 @@ DiscardDropped = Annotated[
     bool,
     typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
 ]
+AllowIncomplete = Annotated[
+    bool, typer.Option("--allow-incomplete", help="Restore although a trigger deletes rows that were not archived")
+]
 Triggers = Annotated[
     str | None,
     typer.Option(
@@ -68,6 +71,7 @@ def restore(
     yes: Yes = False,
     discard_dropped_columns: DiscardDropped = False,
     allow_cross_tenant: AllowCrossTenant = False,
+    allow_incomplete: AllowIncomplete = False,
     triggers: Triggers = None,
     values: Values = None,
     rename_tables: TableRenames = None,
@@ -86,6 +90,7 @@ def restore(
         "tenant": tenant,
         "discard_dropped_columns": discard_dropped_columns,
         "allow_cross_tenant": allow_cross_tenant,
+        "allow_incomplete": allow_incomplete,
         "triggers": triggers,
         "values": {name: _LITERALS.get(text, text) for name, text in _parse_pairs(values, "--value").items()} or None,
         "rename_tables": _parse_pairs(rename_tables, "--rename-table") or None,

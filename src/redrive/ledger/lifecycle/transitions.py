@@ -40,3 +40,10 @@ def record_resent(tx: Tx, now: int, original_id: str, copy_id: str, actor: str, 
 def record_consumer_failure(tx: Tx, seq: int, failed_at: int, category: str, details: Params) -> None:
     """Record an imported message's failure as an attempt. ``details`` is (error, location, message, stack ID)."""
     tx.post(sql("foreign_failure_insert"), (seq, failed_at, category, *details))
+
+
+def erase_excerpts(tx: Tx, event_seq: int) -> None:
+    """Clear the response excerpts of an event's attempts, which can quote its payload."""
+    tx.run(sql("purge_begin"))
+    tx.run(sql("erasure_excerpts"), (event_seq,))
+    tx.run(sql("purge_end"))
