@@ -236,3 +236,48 @@ def test_check_reports_a_guard_that_a_sqlite_table_rebuild_dropped(tmp_path: Pat
         for expected in (1, 0):
             assert sum("sweep install" in (finding.hint or "") for finding in app.sweeps.check()) == expected
             app.sweeps.install()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("source", ["owner", "condition"])
+def test_hold_reaches_an_archived_record_through_a_renamed_reference(swept: Swept, source: str) -> None:
+    add_uploads(swept, "ON DELETE CASCADE")
+    swept.do("ALTER TABLE upload ADD is_held BOOLEAN DEFAULT false", "ALTER TABLE note ADD size INTEGER DEFAULT 9")
+
+    def policies(column: str) -> dict[str, Any]:
+        if source == "owner":
+            return {"notes": ARCHIVED, "uploads": {**POLICY, "table": "upload", "holds": {"column": "is_held"}}}
+        condition = f"EXISTS (SELECT 1 FROM upload u WHERE is_held AND u.id = note.{column})"
+        return {"notes": {**ARCHIVED, "holds": {"where": condition}}}
+
+    with swept.app(**policies("upload")) as app:
+        sweep = run_sweep(app)
+    swept.do("ALTER TABLE note RENAME upload TO file", "ALTER TABLE note DROP size")
+    swept.do("UPDATE upload SET is_held = true WHERE id = 1")
+    with swept.app(**policies("file")) as app:
+        app.sweeps.install(forget=["notes"])
+        assert expire(swept, app, sweep) == [1]
+
+
+@pytest.mark.full
+def test_erasure_by_key_names_the_former_name_of_a_reference(swept: Swept) -> None:
+    add_uploads(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+    swept.do("ALTER TABLE note RENAME upload TO file")
+    with swept.app(notes=ARCHIVED) as app:
+        report = app.sweeps.erase("acme", table="upload", key={"id": 1}, reason="request")
+        assert (report.erased, ["in upload" in problem for problem in report.problems]) == (0, [True])
+        assert app.sweeps.erase("acme", table="note", key={"upload": 1}, reason="request").erased == 1
+        assert not app.sweeps.erase("acme", table="upload", key={"id": 1}, reason="request").problems
+
+
+@pytest.mark.full
+def test_reference_to_a_row_that_the_application_deleted_is_cleared_only_on_request(swept: Swept) -> None:
+    add_uploads(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do("DELETE FROM upload WHERE id = 1")
+        assert [conflict.kind for conflict in app.sweeps.restore(sweep, reason="r").conflicts] == ["parent_missing"]
+        report = app.sweeps.restore(sweep, reason="r", allow_incomplete=True)
+        assert (report.restored, report.references_cleared, swept.notes()) == (1, 1, [1, 2])

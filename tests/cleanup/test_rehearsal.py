@@ -74,7 +74,7 @@ def test_check_warns_of_a_delete_trigger_whose_changes_are_not_archived(swept: S
     make_notes(swept)
     swept.do("CREATE TABLE summary AS SELECT id FROM note")
     add_trigger(swept, "DELETE", "DELETE FROM summary WHERE id = old.id")
-    assert ("summary" in errors(rehearse(swept))) == (swept.engine.name != "sqlite")
+    assert "summary" in errors(rehearse(swept))
     with swept.app(notes=ARCHIVED) as app:
         assert [finding.is_note for finding in app.sweeps.check() if "reaction" in finding.what] == [False]
 

@@ -11,10 +11,11 @@ from tests.support.erasure_rig import rig as rig
 
 from redrive import AddressPolicy, DestinationSettings, Permanent
 from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind
 from redrive.erasure.engine import TenantEraser
 from redrive.erasure.records import ErasureStepResult
 from redrive.erasure.rules import RULES
-from redrive.errors import InvalidInput, LedgerUnavailable, NotFound, Unauthenticated
+from redrive.errors import Conflict, InvalidInput, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
@@ -82,6 +83,9 @@ def test_first_transaction_ends_access_and_pauses_work(rig):
             use(secret, source=source)
     assert tokens.authenticate(shared).tenants == {"zenith"}
     assert tokens.authenticate(shared_session, source="console").tenants == {"zenith"}
+    with pytest.raises(Conflict):
+        rig.app.operations.pausing.resume(Gate(GateKind.TENANT, tenant), reason="over")
+    assert "redrive ledger erasures" in [blocker.command for blocker in rig.app.insight.health().blockers]
     rig.app.run(burst=True)
     assert rig.ran == ["zenith"]
     assert "shared_audit_entries" in kinds(rig.erase("zenith"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -35,6 +36,10 @@ class LiveColumn(NamedTuple):
     default: str | None
 
 
+def _type_family(name: str) -> str:
+    return {"smallint": "bigint", "integer": "bigint", "character varying": "text"}.get(name, name)
+
+
 @dataclass(frozen=True)
 class Layout:
     """The meaning of the values in a part's rows."""
@@ -53,6 +58,20 @@ class Layout:
     def deleted(self) -> bool:
         """Whether the rows were deleted. Otherwise only a foreign key was reset, and ``row_key`` identifies them."""
         return self.row_key is None
+
+    def possible_names(self, columns: Sequence[str], live: Mapping[str, LiveColumn]) -> list[tuple[str, ...]]:
+        """Return the names under which some of a table's ``live`` columns may have been archived.
+
+        A column that the rows lack may be the new name of any column of a similar type that has since disappeared.
+        """
+        vanished = {
+            name: _type_family(kind) for name, kind in zip(self.columns, self.types, strict=True) if name not in live
+        }
+        choices = [[column] for column in columns]
+        for column, names in zip(columns, choices, strict=True):
+            if column in live and column not in self.columns:
+                names += (name for name, family in vanished.items() if family == _type_family(live[column].type))
+        return [choice for choice in itertools.product(*choices) if len(set(choice)) == len(columns)]
 
     def dumps(self) -> str:
         """Return the stored form."""

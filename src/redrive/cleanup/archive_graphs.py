@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -217,6 +218,22 @@ class _DroppedTables:
                 self._names[table], self._types[table] = name, self._catalog.columns(name)
                 return True
         return False
+
+
+def reference_columns(graph: Graph, node: Node) -> list[str]:
+    """Return the columns through which a hold or a reference can reach an archived row. Its flags were not set."""
+    protections = [*node.protections, *(protection for protection, _ in node.parent_key_protections())]
+    row_holds = [protection.holds for protection in protections if isinstance(protection.holds, RowHold)]
+    links = [link for owner in node.owners for link in owner.path[0].links]
+    links += (link for other in graph.nodes for link in other.incoming if link.table == node.table)
+    names = set(_hold_columns(protections, node.owners)) - {holds.column for holds in row_holds}
+    names.update(*(link.columns for link in links), *(link.referred for link in node.incoming))
+    conditions = " ".join(filter(None, [*(holds.where for holds in row_holds), *(link.where for link in links)]))
+    return [
+        name
+        for name in graph.types[node.table]
+        if name in names or re.search(rf"\b{re.escape(name)}\b", conditions, re.IGNORECASE)
+    ]
 
 
 def _hold_columns(protections: Sequence[Protection], owners: Sequence[Owner]) -> Iterator[str]:

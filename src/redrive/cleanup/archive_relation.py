@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
@@ -108,21 +107,9 @@ class ArchivedTable:
         return sa.and_(name.in_(self.names), is_other.is_not(sa.true()))
 
     def possible_names(self, columns: list[str]) -> list[tuple[str, ...]]:
-        """Return the names under which columns may have been archived.
-
-        A column that an archived row lacks may be the new name of any column of its type that has since disappeared.
-        """
-        names = [tuple(columns)]
-        for layout in self.layouts:
-            choices = (self._possible_names(layout, column) for column in columns)
-            names += (choice for choice in itertools.product(*choices) if len(set(choice)) == len(columns))
-        return list(dict.fromkeys(names))
-
-    def _possible_names(self, layout: Layout, column: str) -> list[str]:
-        if column in layout.columns or column not in self.columns:
-            return [column]
-        types = zip(layout.columns, layout.types, strict=True)
-        return [name for name, kind in types if name not in self.columns and kind == self.columns[column].type]
+        """Return the names under which columns may have been archived, starting with their present ones."""
+        names = (choice for layout in self.layouts for choice in layout.possible_names(columns, self.columns))
+        return list(dict.fromkeys([tuple(columns), *names]))
 
     def key(self, columns: Collection[str]) -> ColumnElement[Any]:
         """Return the search key of ``ARCHIVE_ROW``. A security barrier admits conditions only on the view's columns."""

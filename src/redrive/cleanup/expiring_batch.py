@@ -15,7 +15,7 @@ from sqlalchemy import Connection, FromClause
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup.archive_format import ROW_NUMBER, RecordKey
-from redrive.cleanup.archive_graphs import ArchiveGraph
+from redrive.cleanup.archive_graphs import ArchiveGraph, reference_columns
 from redrive.cleanup.archive_index import ArchiveIndex, RowLocation, text_key
 from redrive.cleanup.archive_relation import PART_ID, part_relation
 from redrive.cleanup.archive_store import StoredBatch, StoredPart, read_entries
@@ -48,14 +48,21 @@ class ExpiringBatch:
         self._graph = resolved.rows.graph
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
         self._relations = [
-            self._relation(part, node)
+            self._relation(part, node, renames)
             for part, nodes in zip(stored.parts, resolved.nodes, strict=True)
             for node in nodes
+            for renames in self._possible_renames(part, node)
         ]
 
-    def _relation(self, part: StoredPart, node: Node) -> _Relation:
+    def _possible_renames(self, part: StoredPart, node: Node) -> Iterator[dict[str, str]]:
+        """Yield each way in which the relevant columns may have been renamed. A record stays if any protects it."""
+        columns, archive = reference_columns(self._graph, node), self._resolved.archives.get(node.table)
+        for names in part.layout.possible_names(columns, archive.columns if archive else {}):
+            yield {column: name for column, name in zip(columns, names, strict=True) if column != name}
+
+    def _relation(self, part: StoredPart, node: Node, renames: dict[str, str]) -> _Relation:
         layout, table, key = part.layout, self._graph.table(node.table), self._resolved.keys.get(node.table, ())
-        names = {name: name for name in layout.columns if name in table.c}
+        names = {name: name for name in layout.columns if name in table.c} | renames
         if not layout.link and len(key) == len(layout.record):  # the swept table's key may have been renamed
             for name, position in zip(key, layout.record, strict=True):
                 if name not in names and layout.columns[position] not in table.c:
@@ -107,7 +114,11 @@ class ExpiringBatch:
                 references, records = list(self._values(relation, link.columns)), defaultdict(set)
                 for record, values in references:
                     records[text_key(values)].add(record)
-                for owner in index.locate(self._db, link.parent, link.referred, [*{key for _, key in references}]):
+                keys, names = (
+                    [*{key for _, key in references}],
+                    self._resolved.archives[link.parent].possible_names(list(link.referred)),
+                )
+                for owner in (row for columns in names for row in index.locate(self._db, link.parent, columns, keys)):
                     for record in records[owner.key] if owner.batch.number >= self.header.number else ():
                         owners.append((record, owner))
         return owners

@@ -48,6 +48,8 @@ class KeySearch:
         self._incomplete: set[StoredPart] = set()
         self.records = defaultdict[str, set[RecordKey]](set)
         """The matching records, by batch ID."""
+        self.problems: set[str] = set()
+        """A message for each vanished column that contains the key, and may have been renamed to a searched one."""
 
     @property
     def unsearched_tables(self) -> set[str]:
@@ -82,6 +84,7 @@ class KeySearch:
         matches = {}
         for part in self._parts_of(lookup.table):
             self._searched.add(part)
+            self._report_renames(part, lookup)
             if numbers := [n for n, values in self._read(part, lookup.columns).items() if values in lookup.keys]:
                 matches[part], entries = numbers, read_entries(self._db, part)
                 self.records[self._batch_ids[part.id]].update(entries[number].key for number in numbers)
@@ -95,6 +98,17 @@ class KeySearch:
                 rows = self._read(part, link.referred)
                 keys.update(rows[number] for number in numbers if number in rows)
             yield _RowLookup(link.table, link.columns, keys, is_owned)
+
+    def _report_renames(self, part: StoredPart, lookup: _RowLookup) -> None:
+        """Report matches under a possible former name. Erasing them could delete unrelated records."""
+        if set(lookup.columns) <= set(part.layout.columns):
+            return
+        for names in part.layout.possible_names(lookup.columns, live_columns(self._db, lookup.table))[1:]:
+            if not lookup.keys.isdisjoint(self._read(part, names).values()):
+                self.problems.add(
+                    f"archived rows of {lookup.table} have the key in {', '.join(names)}; if that was renamed to "
+                    f"{', '.join(lookup.columns)}, also erase from {lookup.table} by the former name"
+                )
 
     def _links_to(self, table: str) -> Iterator[tuple[TableLink, bool]]:
         """Yield each reference to a table, and whether its rows cannot exist without the row that they refer to."""

@@ -108,10 +108,11 @@ class _SampleTrial:
                 if removed.deleted < removed.chosen:
                     reason = f"a trigger, rule or concurrent change kept rows of {policy.table}"
                     errors.append(self._error(step, reason, "if this recurs, exclude those rows with where"))
-                for table in self._unarchived_deletions(db) - earlier_deletions:
+                unarchived_tables = self._unarchived_deletions(db) - earlier_deletions
+                for table in unarchived_tables:
                     reason = f"a trigger deleted rows of {table}, which were not archived"
                     errors.append(self._error("restore", reason, "add that table to children"))
-                if removed.deleted and policy.archive_us is not None:
+                if removed.deleted and policy.archive_us is not None and not unarchived_tables:
                     step = "restore"
                     errors += self._restore(db, sweep)
         except (ConfigError, Conflict) as exc:

@@ -112,6 +112,7 @@ class ArchiveErasure:
                     has_table |= search.run(table, key)
                     self._records |= search.records
                     self._unsearched_tables |= search.unsearched_tables
+                    self.problems += sorted(search.problems)
         if not (has_tenant or self.problems):
             hint = f"check the name; the rows of a policy with tenant = false belong to the tenant {ALL_ROWS}"
             raise NotFound(f"no sweep has archived rows of tenant {self._tenant!r}", param="tenant", hint=hint)

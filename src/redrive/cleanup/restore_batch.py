@@ -102,7 +102,8 @@ class BatchRestore:
         for key in self._schema.other_parents(part.layout):
             columns = self._schema.reset_columns(table, key.columns)
             # Under a NOT VALID key, the parent may have been missing before the sweep.
-            if key.action == "SET NULL" and columns and not self._schema.not_valid_key(table, key.columns):
+            is_reset = key.action == "SET NULL" and not self._schema.not_valid_key(table, key.columns)
+            if columns and (is_reset or (key.action != "CASCADE" and self._schema.options.allow_incomplete)):
                 values, orphans = part.values(key.columns), []
                 with suppress(RowsRejected), self._db.begin_nested():  # a column's new type may reject a value
                     orphans = self._statements.orphan_indexes(part, key)

@@ -26,7 +26,8 @@ SKIP_HINT: Final = "pass --triggers skip"
 _HINTS: Final = {
     ConflictKind.KEY_REUSED: "give the live row another key, or read the record with: redrive sweep export SWEEP",
     ConflictKind.UNIQUE_VIOLATION: "change or delete the live row that has the same value",
-    ConflictKind.PARENT_MISSING: "restore the missing rows first, then repeat this restore before the archive expires",
+    ConflictKind.PARENT_MISSING: "restore the missing rows first, then repeat this restore before the archive expires; "
+    "if they are gone, --allow-incomplete clears a nullable reference",
     ConflictKind.PARENT_REPLACED: "give the live row another key, then restore the sweep that archived the original",
     ConflictKind.OTHER_TENANT: "the key may have been reused; pass --allow-cross-tenant only if these rows belong "
     "together",

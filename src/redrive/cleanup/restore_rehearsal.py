@@ -22,14 +22,14 @@ from redrive.cleanup.restore_triggers import ApplicationTriggers, RestoreTrigger
 def rehearse_restore(db: Connection, policy: RetentionPolicy, sweep: str) -> RestoreReport:
     """Restore a sweep and compare its rows with the archive, in a transaction that the caller rolls back.
 
-    The application's triggers fire. On PostgreSQL, the caller has observed whether they deleted unarchived rows.
+    The application's triggers fire.
     """
     restore = Restore(
         db,
         policy,
         sweep,
         None,
-        RestoreOptions(triggers="fire", allow_incomplete=db.dialect.name == "postgresql"),
+        RestoreOptions(triggers="fire"),
         preview=False,
     )
     batches = sa.select(ARCHIVE.c.id).where(ARCHIVE.c.sweep == sweep).order_by(ARCHIVE.c.number.desc())

@@ -48,17 +48,17 @@ def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> Erasu
     counts = {"archived_records": report.erased}
     if erasure.has_more:
         return ErasureStepResult(counts=counts, done=False)
-    partition_count, handlers = 0, set[str]()
+    partition_count, policies = 0, set[str]()
     for target in erasure.databases:
         with erasure.reporting_problems(), target.read_transaction() as db:
             partition_count += (
                 db.scalar(sa.select(sa.func.count()).where(PARTITION.c.tenant.in_(erasure.notations))) or 0
             )
             if are_installed(db):
-                handlers.update(db.scalars(sa.select(OUTBOX.c.handler).where(OUTBOX.c.tenant.in_(erasure.notations))))
+                policies.update(db.scalars(sa.select(OUTBOX.c.policy).where(OUTBOX.c.tenant.in_(erasure.notations))))
     obstacles = [f"the archives: {problem}" for problem in dict.fromkeys(erasure.problems)]
-    if handlers:
-        obstacles.append(f"a worker to run the after_delete jobs of {', '.join(sorted(handlers))}")
+    if policies:
+        obstacles.append(f"a worker to run the after_delete jobs of policy {', '.join(sorted(policies))}")
     return ErasureStepResult(
         counts=counts,
         remaining=[remainder for remainder in _remainders(report, partition_count) if remainder.count != 0],

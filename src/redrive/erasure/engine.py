@@ -29,7 +29,7 @@ from redrive.erasure.rules import ARCHIVES, STEPS
 from redrive.erasure.state import KINDS, ErasureState
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits.pauses import create_pause
+from redrive.ledger.limits.pauses import ERASURE_REASON, create_pause
 from redrive.ledger.maintenance.purge import CHUNK_SIZE
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
@@ -86,7 +86,7 @@ class TenantEraser:
             _save(tx, erasure, now + TAKEOVER_US)
             if tx.rows(sql("erase_deliveries_next"), (tenant, 0, 1)):
                 with contextlib.suppress(Conflict):  # already paused
-                    create_pause(tx, now, Gate(GateKind.TENANT, tenant), actor=actor, reason="tenant is being erased")
+                    create_pause(tx, now, Gate(GateKind.TENANT, tenant), actor=actor, reason=ERASURE_REASON)
             append_audit(tx, now, actor, "tenant.erasure_started", f"tenant {tenant}", reason, tenant=NO_TENANT)
             return erasure.report()
 

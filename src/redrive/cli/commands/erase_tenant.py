@@ -90,7 +90,8 @@ def _print_erasure(output: Output, erasure: TenantErasure) -> None:
         label = " ".join(filter(None, (remainder.kind.replace("_", " "), remainder.name)))
         output.line(f"  {label}{f' ({remainder.count:,})' if remainder.count else ''}: {remainder.reason}")
     if erasure.finished_at is not None:
-        output.line(f"tenant {erasure.tenant} was erased at {format_utc(erasure.finished_at)}", style="bold")
+        exception = ", except for the remaining data above" if erasure.remaining else ""
+        output.line(f"tenant {erasure.tenant} was erased at {format_utc(erasure.finished_at)}{exception}", style="bold")
     elif not is_preview:
         output.line(f"the erasure of tenant {erasure.tenant} is unfinished: {_activity(erasure)}", style="bold")
     elif erasure.waiting_for:

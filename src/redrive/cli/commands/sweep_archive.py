@@ -29,7 +29,10 @@ DiscardDropped = Annotated[
     typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
 ]
 AllowIncomplete = Annotated[
-    bool, typer.Option("--allow-incomplete", help="Restore although a trigger deletes rows that were not archived")
+    bool,
+    typer.Option(
+        "--allow-incomplete", help="Restore without rows that triggers deleted, and without references to missing rows"
+    ),
 ]
 Triggers = Annotated[
     str | None,

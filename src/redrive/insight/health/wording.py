@@ -17,6 +17,7 @@ from redrive.insight.health.records import BlockerCode
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.records import Count, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
@@ -254,6 +255,8 @@ class ScopeWording:
         end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
         for since, _, actor, reason, stops_age in self._tx.rows(sql("why_pause"), (int(view.gate.kind), view.name)):
             summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
+            if is_erasure_pause(self._tx, view.gate, reason):
+                return Wording(summary, "let a worker finish the erasure", "redrive ledger erasures")
             end += "; deliveries do not expire while paused" if stops_age else ""
         return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")
 

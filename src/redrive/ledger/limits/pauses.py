@@ -34,6 +34,7 @@ CHUNK_SIZE: Final = 1000
 SCAN_LIMIT: Final = 5000
 """Maximum number of deliveries scanned per transaction when extending deadlines."""
 _MAX_LISTED: Final = 1000
+ERASURE_REASON: Final = "tenant is being erased"
 _MAX_HISTORY: Final = 100
 
 
@@ -166,15 +167,24 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
 
     :func:`credit_ended_pause` extends their deadlines.
 
-    Raises :class:`NotFound` if the scope is not paused.
+    Raises :class:`NotFound` if the scope is not paused, and :class:`Conflict` for a tenant that is being erased.
     """
     tx.rows(sql("gates_lock"))
     pause = find(tx, now, gate)
+    if is_erasure_pause(tx, gate, pause.reason):
+        hint = "the erasure ends the pause; for its progress, run: redrive ledger erasures"
+        raise Conflict(f"tenant {gate.name} is being erased", param="gate", hint=hint)
     end_pause(tx, now, pause, now, actor, reason)
     append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
     gates.delete_unused(tx, now)
     row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
     return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
+
+
+def is_erasure_pause(tx: Tx, gate: Gate, reason: str) -> bool:
+    """Return whether an unfinished erasure has paused a scope."""
+    is_marked = gate.kind is GateKind.TENANT and reason == ERASURE_REASON
+    return is_marked and bool(tx.rows(sql("tenant_erasure_running"), (gate.name,)))
 
 
 def find(tx: Tx, now: int, gate: Gate) -> PauseView:

@@ -9,6 +9,9 @@ WHERE e.due_at IS NULL
 -- name: tenant_erasure_find
 SELECT progress FROM {schema}.tenant_erasure WHERE tenant = $1::text
 
+-- name: tenant_erasure_running
+SELECT 1 FROM {schema}.tenant_erasure WHERE tenant = $1::text AND due_at IS NOT NULL
+
 -- name: tenant_erasure_lock
 SELECT progress FROM {schema}.tenant_erasure WHERE tenant = $1::text FOR UPDATE
 
