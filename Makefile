@@ -94,6 +94,7 @@ bench-sweep: ## Benchmark sweeps against a plain DELETE loop, and writers of a g
 	@tools/setup --bench
 	@$(PY) benchmarks/sweep.py
 	@$(PY) benchmarks/sweep.py --archive
+	@$(PY) benchmarks/erasure.py
 	@$(PY) benchmarks/hold_guard.py
 
 bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, consuming and importing from brokers
