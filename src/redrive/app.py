@@ -395,6 +395,8 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     @property
     def cleanup_policies(self) -> CleanupPolicies:
         """The application's cleanup policies."""
+        if self._original is not None:
+            return self._original.cleanup_policies
         if self._cleanup_policies is None:
             from redrive.runtime.sweep_handlers import CleanupPolicies
 

@@ -258,7 +258,7 @@ def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop)
 
         with before_statement("FROM redrive_receipt", batch):
             assert app.sweeps.verify(sweep).problems == ()
-        with before_statement('FROM "note"', batch):
+        with before_statement('FROM "public"."note"', batch):
             (acme,) = app.sweeps.tenants(sweep)
     assert (len(shop.notes()), acme.deleted, acme.eligible) == (4, 2, 8)
 

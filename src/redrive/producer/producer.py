@@ -89,6 +89,9 @@ class Producer:
     See :class:`~redrive.app.Redrive` for the other arguments.
     """
 
+    _original: Self | None = None
+    """In a copy, the producer that owns the connections."""
+
     def __init__(
         self,
         ledger: str,
@@ -143,6 +146,7 @@ class Producer:
         """
         _ = self.ledger
         clone = copy.copy(self)
+        clone._original = self._original or self
         clone.path, clone.producer = check_slug(path, "path"), check_label(producer, "producer")
         return clone
 
