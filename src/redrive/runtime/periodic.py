@@ -18,9 +18,10 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.signals import WorkSignal
-from redrive.ledger.maintenance.swept_databases import has_cleanup_worker, read_locations
+from redrive.ledger.maintenance.swept_databases import read_locations
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind, DutyRole
+from redrive.ledger.stats.load import has_cleanup_worker
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.runtime.batch_watcher import BatchWatcher

@@ -9,11 +9,8 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from redrive.domain.handlers import CLEANUP
-from redrive.domain.ports import LIVE_US
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tx import Tx
 
 _PREFIX: Final = "archives of "
@@ -37,12 +34,6 @@ def update_locations(ledger: Ledger, locations: Mapping[str, str | None], forget
     stored = read_locations(ledger) if locations or forget else {}
     if locations.items() - stored.items() or stored.keys() & forget:
         ledger.transact_sync(update, "maintenance")
-
-
-def has_cleanup_worker(ledger: Ledger) -> bool:
-    """Return whether a live worker has cleanup policies. Blocks."""
-    workers = ledger.peek_sync(lambda tx: tx.rows(sql("figures_fleet"), (ledger.estimate() - LIVE_US, MAX_WORKERS)))
-    return any(handler == CLEANUP for routes, _ in workers for handler, _ in json.loads(routes))
 
 
 def _entries(tx: Tx) -> list[tuple[str, str | None]]:

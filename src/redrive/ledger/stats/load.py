@@ -16,10 +16,11 @@ from typing import Final
 from redrive.domain import fairness
 from redrive.domain.fairness import Bottleneck
 from redrive.domain.gates import Gate, GateKind, Rate
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_share_id
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
+from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
@@ -413,3 +414,9 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
         if meter.load(gate, Count(1)).over and (load := meter.load(gate)).over:
             overloaded.append(load)
     return overloaded
+
+
+def has_cleanup_worker(ledger: Ledger) -> bool:
+    """Return whether a live worker has cleanup policies. Blocks."""
+    workers = ledger.peek_sync(lambda tx: tx.rows(sql("figures_fleet"), (ledger.estimate() - LIVE_US, MAX_WORKERS)))
+    return any(handler == CLEANUP for routes, _ in workers for handler, _ in json.loads(routes))
