@@ -31,6 +31,7 @@ from tests.support.services.protocol import (
     read_startup,
 )
 
+TERMINATE = b"X"
 ANSWER_TIMEOUT_S = 30.0
 CONTROL_TIMEOUT_S = 10.0
 Predicate = str | Callable[[str], bool]
@@ -48,6 +49,8 @@ class Counters:
     cut_all: int = 0
     # Cut after forwarding, but the server closed the connection or was silent: nobody knows if it was applied.
     unanswered: int = 0
+    # Times that a client sent a request after a response, on any connection. Pipelined requests count once.
+    round_trips: int = 0
 
 
 class Fault:
@@ -103,6 +106,7 @@ class Link:
     fault: Fault | None = None
     cut_at: Awaited | None = None
     server_left: bool = False
+    has_responded: bool = False
 
     def reset(self) -> None:
         """Close both connections at once; the client sees a reset, not an end."""
@@ -296,6 +300,8 @@ class Proxy:
                 await self._flowing.wait()
                 if self._cut_if_fault_matches(link, link.said.runs(kind, body)):
                     return
+                self.counters.round_trips += link.has_responded and kind != TERMINATE
+                link.has_responded = False
                 link.said.expect_response(kind)
                 if link.fault is not None and kind in (*ENDS_WITH_READY, FLUSH):
                     link.cut_at = link.said.last_expected_response()
@@ -363,6 +369,7 @@ class Proxy:
                 kind, body = await read_message(reader)
                 await self._flowing.wait()
                 link.said.answers(kind)
+                link.has_responded = True
                 if link.fault is None:
                     link.client.write(message(kind, body))
                     await link.client.drain()
