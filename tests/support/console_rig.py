@@ -11,6 +11,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from starlette.testclient import TestClient
 from tests.support.cleanup_rig import DUE, LINES, POLICY, Shop
@@ -19,6 +20,7 @@ from tests.support.reads_support import BUSY, OK, REFUSED, UNSURE, LedgerHarness
 
 from redrive import AddressPolicy, Policy, Redrive
 from redrive.console import Console
+from redrive.console.background_queries import BackgroundQueries, BackgroundQuery
 from redrive.domain.actor import Role
 from redrive.domain.histogram import build_histogram
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
@@ -143,13 +145,30 @@ class ConsoleRig:
 
 @contextlib.contextmanager
 def console_rig(location: Path | str, **recovery: Any) -> Iterator[ConsoleRig]:
-    """Yield a :class:`Night` and close it afterwards."""
+    """Yield a :class:`ConsoleRig` and close it afterwards."""
     rig = ConsoleRig(location, **recovery)
     try:
-        yield rig
+        with _finishing_background_queries():
+            yield rig
     finally:
         rig.app.close()
         rig.desk.close()
+
+
+@contextlib.contextmanager
+def _finishing_background_queries() -> Iterator[None]:
+    """Wait for the console's background queries on exit. One that started later would reopen the closed ledger."""
+    queries = []
+    begin = BackgroundQueries.begin
+
+    def begin_and_record(*args: Any, **kwargs: Any) -> BackgroundQuery:
+        query = begin(*args, **kwargs)
+        queries.append(query)
+        return query
+
+    with mock.patch.object(BackgroundQueries, "begin", begin_and_record):
+        yield
+    assert all(query.wait(until_age_s=120) for query in queries), "a background query is still running"
 
 
 @contextlib.contextmanager
