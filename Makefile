@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo portal sweep test test-quick test-full coverage check docs lock bench bench-saas bench-fairness bench-report bench-growth bench-recovery bench-api bench-console bench-portal bench-sweep bench-mechanisms bench-tuning pictures clean
+.PHONY: help setup demo portal sweep test test-quick test-full coverage check docs lock bench bench-saas bench-report pictures clean
 PY := .venv/bin/python
 # Only the command line sets these, not the environment.
 AREA :=
@@ -47,65 +47,17 @@ docs: ## Regenerate the references and build the manual into build/docs/site
 lock: ## Upgrade the pinned dependencies in tools/constraints.txt
 	@tools/setup --lock
 
-bench: ## Benchmark redrive against comparable libraries
+bench: ## Run the benchmarks (ARGS="peers --runs 1" selects scenarios and passes options)
 	@tools/setup --bench
-	@tools/setup --services
-	@mkdir -p build
-	@status=0; for script in failures fleet run; do $(PY) benchmarks/$$script.py || status=1; done; exit $$status
+	@$(PY) -m benchmarks $(ARGS)
 
-bench-saas: ## Benchmark production traffic: 10,000 tenants at default settings (ARGS="--runs 1" passes options)
+bench-saas: ## Benchmark production traffic: many tenants, HTTPS and a database 2 ms away
 	@tools/setup --bench
-	@$(PY) benchmarks/saas.py $(ARGS)
+	@$(PY) -m benchmarks saas $(ARGS)
 
-bench-fairness: ## Benchmark fair scheduling against first in, first out
-	@tools/setup --bench
-	@$(PY) benchmarks/run.py --only 'fair_*' --output build/bench-fairness.json $(ARGS)
-
-bench-report: ## Copy the results of bench-saas, bench-fairness and bench-growth into the manual
-	@$(PY) benchmarks/report.py $(ARGS)
-
-bench-growth: ## Benchmark a million waiting deliveries, five million finished ones and a long-lived snapshot
-	@tools/setup --bench
-	@mkdir -p build
-	@$(PY) benchmarks/growth.py $(ARGS)
-
-bench-recovery: ## Benchmark replaying and retrying 100,000 deliveries
-	@tools/setup --bench
-	@$(PY) benchmarks/recovery.py
-	@$(PY) benchmarks/retry.py
-
-bench-migration: ## Benchmark the stall that an upgrade causes in an application that shares the database
-	@tools/setup --bench
-	@$(PY) benchmarks/migration.py $(ARGS)
-
-bench-api: ## Benchmark REST API throughput and 200 concurrent clients
-	@tools/setup --bench
-	@$(PY) benchmarks/api.py
-
-bench-console: ## Benchmark each console page with a million deliveries
-	@tools/setup --bench
-	@$(PY) benchmarks/console.py $(ARGS)
-
-bench-portal: ## Benchmark each portal page with 10,000 tenants
-	@tools/setup --bench
-	@$(PY) benchmarks/portal.py $(ARGS)
-
-bench-sweep: ## Benchmark sweeps against a plain DELETE loop, and writers of a guarded hold table
-	@tools/setup --bench
-	@$(PY) benchmarks/sweep.py
-	@$(PY) benchmarks/sweep.py --archive
-	@$(PY) benchmarks/erasure.py
-	@$(PY) benchmarks/hold_guard.py
-
-bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, consuming and importing from brokers
-	@tools/setup --bench
-	@tools/setup --services
-	@set -e; for script in benchmarks/mechanisms.py benchmarks/bridge*.py benchmarks/celery_capture.py; do $(PY) $$script; done
-
-bench-tuning: ## Benchmark the tools for tuning retry policies
-	@tools/setup --bench
-	@$(PY) benchmarks/tune.py
-	@$(PY) benchmarks/simulation.py
+bench-report: ## Write the saved benchmark results into the manual and the README
+	@tools/setup
+	@$(PY) -m benchmarks --report
 
 pictures: ## Regenerate the console screenshots and charts in docs/pictures
 	@tools/setup

@@ -23,12 +23,12 @@ from pathlib import Path
 from typing import Any
 
 import psycopg
-from common import SECRET, SECRET_NAME, Figures, percentile
-from measure import Meter
 from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict
 
-from peers.setup import FOLDER, Node, prepare
+from benchmarks.peers.setup import FOLDER, Node, prepare
+from benchmarks.support.common import SECRET, SECRET_NAME, Figures, percentile
+from benchmarks.support.measure import Meter
 
 HERE = Path(__file__).resolve().parent
 MODES = ("enqueue", "drain", "drain_2", "webhook", "pickup")

@@ -12,8 +12,9 @@ import uvloop
 from pgqueuer import PgQueuer
 from pgqueuer.db import AsyncpgDriver
 from pgqueuer.models import Job
-from saas_rig import announce_start
-from worker_command import start_times
+
+from benchmarks.saas.rig import announce_start
+from benchmarks.support.worker_command import start_times
 
 
 async def main() -> None:

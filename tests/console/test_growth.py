@@ -1,4 +1,4 @@
-"""Rows read per page do not grow with the ledger. ``make bench-console`` measures time on a million deliveries."""
+"""Rows read per page do not grow with the ledger. The console benchmark measures time on a million deliveries."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import psycopg
 import pytest
-from benchmarks import growth_fill
-from benchmarks.console_pages import pages
+from benchmarks.console.pages import pages
+from benchmarks.support import ledger_fill
 from starlette.testclient import TestClient
 from tests.support.services.postgres import PostgresServer
 
@@ -76,7 +76,7 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
 ) -> None:
     monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
     monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # always count filter suggestions
-    growth_fill.prepare(database)
+    ledger_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:
         name = db.info.dbname
         db.execute(f'ALTER DATABASE "{name}" SET session_preload_libraries = auto_explain')
@@ -85,22 +85,22 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
     nightly = {"nightly": {"cron": "0 2 * * *", "handler": "bill"}}
     with Redrive(database, schedules=nightly, recovery={"approve_over": "never"}) as app:
         target = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
-        dead = growth_fill.fill(database, DEAD, "bill", dead=True, destination=target)
+        dead = ledger_fill.fill(database, DEAD, "bill", dead=True, destination=target)
         app.ledger.transact_sync(partial(record_runs, seqs=dead[:40]))
         redrive = app.plans.create(Selection(), reason="mended", pacing=Pacing(canary=0)).id
         app.releases.start(redrive)
         app.releases.step(redrive)
         costs: list[dict[str, tuple[int, int]]] = []
         for count in (FEW, MANY - FEW):
-            growth_fill.fill(database, count, "bill", finished=True, destination=target)
-            growth_fill.settle(database)
+            ledger_fill.fill(database, count, "bill", finished=True, destination=target)
+            ledger_fill.settle(database)
             reader = Reader(app, postgres)
             paths = pages(app, target) | {"a redrive": f"/redrives/{redrive}", "as CSV": f"/redrives/{redrive}.csv"}
             costs.append({page: reader.at(path) for page, path in paths.items()})
-        growth_fill.doubt(database, growth_fill.fill(database, DEAD, "webhook", destination=target))
+        ledger_fill.doubt(database, ledger_fill.fill(database, DEAD, "webhook", destination=target))
         before = reader.at(IN_DOUBT)[1]
-        growth_fill.fill(database, MANY, "webhook", destination=target)
-        growth_fill.settle(database)
+        ledger_fill.fill(database, MANY, "webhook", destination=target)
+        ledger_fill.settle(database)
         assert reader.at(IN_DOUBT)[1] < before + FEW, "what may have taken effect is found among very many that wait"
     small, large = costs
     grown = {

@@ -1,65 +1,74 @@
-"""The production traffic benchmark's verdicts, and the command that publishes them."""
+"""The benchmark runner's verdicts and saved results, and the report that publishes them."""
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
-from benchmarks.saas_rows import ROWS, evaluate
+from benchmarks.__main__ import main
+from benchmarks.report import PAGES, write_report
+from benchmarks.results import load
+from benchmarks.runner import run_rows
+from benchmarks.scenario import Context, Figures, Row, RunFailed, Scenario
 
-ROOT = Path(__file__).parents[2]
-HANGING = next(row for row in ROWS if row.name == "hanging")
-PAGE = "Before\n<!-- results: production -->\nplaceholder\n<!-- end -->\nAfter\n"
+DRAIN = Row("drain", "Drain", "ours", baseline="peer", baseline_title="Peer", at_least=0.9)
+MEMORY = Row("memory", "Memory", "memory", at_most=777)
+PAGE = "Before\n<!-- results: demo -->\nstale\n<!-- end -->\n<!-- results: other -->\nAfter\n<!-- end -->\n"
 
 
-def hanging_record(*runs: dict[str, Any]) -> dict[str, Any]:
-    return evaluate(HANGING, {"hanging": list(runs), "burst": [{"median_wait_s": 2.0}]})
+def measure(folder: Path, rows: list[Row], rates: list[tuple[str, int]], version: str = "v1", scale: float = 1) -> bool:
+    """Run each workload three times. ``rates`` lists the expected runs in order, and a rate of 0 fails its run."""
+
+    def workload(name: str, context: Context) -> Figures:
+        expected_name, rate = rates.pop(0)
+        assert name == expected_name
+        if not rate:
+            raise RunFailed("cut off")
+        return {"rate": rate}
+
+    scenario = Scenario([DRAIN, MEMORY], {name: partial(workload, name) for name in ("ours", "peer", "memory")})
+    context = Context(folder=folder, scale=scale, stack=ExitStack())
+    return run_rows(scenario, rows, context, folder / "demo.json", runs=3, version=version, machine="a laptop")
 
 
-def publish(folder: Path, scale: float) -> tuple[int, str]:
+def publish(folder: Path) -> str:
     (folder / "docs").mkdir()
-    for page in ("README.md", "docs/benchmarks.md", "docs/sizing.md"):
+    for page in PAGES:
         (folder / page).write_text(PAGE)
-    machine = {"cores": "2", "cpu": "test", "python": "CPython 3.11", "postgresql": "15"}
-    record = {**hanging_record({"median_wait_s": 3.0}), "scale": scale, "runs": 1, "machine": machine}
-    (folder / "bench-saas.json").write_text(json.dumps({"hanging": record}))
-    command = [sys.executable, ROOT / "benchmarks" / "report.py", "--results", folder, "--root", folder]
-    process = subprocess.run(command, capture_output=True, check=False)
-    return process.returncode, (folder / "docs" / "benchmarks.md").read_text(encoding="utf-8")
+    write_report(folder, folder)
+    return (folder / "docs" / "benchmarks.md").read_text()
 
 
-def test_benchmark_is_judged_by_the_median_of_its_runs() -> None:
-    record = hanging_record({"median_wait_s": 1.0}, {"median_wait_s": 3.0}, {"median_wait_s": 50.0})
-    assert (record["result"], record["met"], record["target_met"]) == (1.5, True, False)
+@pytest.mark.parametrize(("median", "passes"), [(90, True), (89, False)])
+def test_row_is_judged_by_the_medians_of_alternating_runs(tmp_path: Path, median: int, passes: bool) -> None:
+    rates = [run for rate in (1, 500, median) for run in (("ours", rate), ("peer", 100))]
+    assert measure(tmp_path, [DRAIN], rates) is passes
+    assert load(tmp_path / "demo.json")["drain"].ratio == median / 100
 
 
-@pytest.mark.parametrize(
-    ("run", "met"),
-    [
-        ({"failed": "a worker exited"}, False),
-        ({"median_wait_s": 2.0, "incomplete": "cut off", "exact": []}, False),
-        ({"median_wait_s": 2.0, "incomplete": "cut off", "exact": ["median_wait_s"]}, True),
-    ],
-)
-def test_incomplete_benchmark_run_gets_a_note_and_passes_only_if_its_metric_was_still_fully_measured(
-    run: dict[str, Any], met: bool
-) -> None:
-    record = hanging_record({"median_wait_s": 2.0}, run)
-    assert (record["met"], len(record["notes"])) == (met, 1)
+def test_failed_run_saves_no_result_and_later_rows_still_run(tmp_path: Path) -> None:
+    rates = [("ours", 100), ("peer", 100), ("ours", 0), *[("peer", 100)] * 2, *[("memory", 5)] * 3]
+    assert not measure(tmp_path, [DRAIN, MEMORY], rates)
+    assert list(load(tmp_path / "demo.json")) == ["memory"]
 
 
-def test_publishing_benchmark_results_replaces_only_the_marked_section_of_the_doc(tmp_path: Path) -> None:
-    status, page = publish(tmp_path, scale=1)
-    assert status == 0
-    assert "1.50x" in page
-    assert "placeholder" not in page
-    assert page.startswith("Before\n")
-    assert page.endswith("<!-- end -->\nAfter\n")
+def test_partial_rerun_updates_only_its_rows_and_the_report_names_both_versions(tmp_path: Path) -> None:
+    assert measure(tmp_path, [DRAIN, MEMORY], [("ours", 200), ("peer", 100)] * 3 + [("memory", 55)] * 3)
+    assert not measure(tmp_path, [MEMORY], [("memory", 888)] * 3, version="v2")
+    page = publish(tmp_path)
+    assert all(text in page for text in ("Before", "2.00x", "888", "v1", "v2", "After"))
+    assert not any(text in page for text in ("stale", "55", "777"))
 
 
-def test_results_of_a_scaled_down_benchmark_run_are_not_published(tmp_path: Path) -> None:
-    assert publish(tmp_path, scale=0.1) == (1, PAGE)
+def test_scaled_results_are_not_published(tmp_path: Path) -> None:
+    measure(tmp_path, [MEMORY], [("memory", 5)] * 3, scale=0.1)
+    with pytest.raises(SystemExit, match="--scale"):
+        publish(tmp_path)
+
+
+@pytest.mark.parametrize("arguments", ["unknown", "--runs 0", "--scale 0", "--scale nan"])
+def test_invalid_arguments_are_usage_errors(arguments: str) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main([*arguments.split(), "--list"])

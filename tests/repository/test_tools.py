@@ -532,7 +532,7 @@ def pyproject() -> dict[str, dict[str, object]]:
 
 def test_every_dependency_is_justified_in_the_dependency_decision_record() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
-    requirements = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
+    requirements = [*project["dependencies"], *groups["dev"], *groups["bench"]]  # type: ignore[misc]
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
         requirements += extra
     names = {re.match(r"[A-Za-z0-9-]+", str(requirement)).group() for requirement in requirements}  # type: ignore[union-attr]
@@ -543,7 +543,7 @@ def test_every_dependency_is_justified_in_the_dependency_decision_record() -> No
 
 def test_every_dependency_is_locked_to_a_version_that_is_allowed() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
-    requirements = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
+    requirements = [*project["dependencies"], *groups["dev"], *groups["bench"]]  # type: ignore[misc]
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
         requirements += extra
     lock = [Requirement(line) for line in (TOOLS / "constraints.txt").read_text(encoding="utf-8").splitlines()]
@@ -566,7 +566,7 @@ def test_scripts_are_executable_and_parse(script: str) -> None:
 def test_makefile_has_every_target_mentioned_in_contributing_md() -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
     targets = set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
-    assert {"setup", "demo", "test", "test-full", "check", "bench", "bench-growth", "clean", "help"} <= targets
+    assert {"setup", "demo", "test", "test-full", "check", "bench", "bench-saas", "clean", "help"} <= targets
     assert set(re.findall(r"`make ([a-z-]+)", (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8"))) <= targets
 
 

@@ -1,0 +1,1 @@
+"""Benchmarks of redrive. Run ``python -m benchmarks --help``."""
