@@ -96,13 +96,14 @@ def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str
     connection_settings = {"NAME": "a/b c", "USER": "shop@eu", "PASSWORD": "p@ss/#?%+ &=", "HOST": host, "PORT": "6432"}
     options = {"sslmode": "require", "assume_role": "shop owner", "isolation_level": 2, "prepare_threshold": 5}
     on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", **connection_settings, "OPTIONS": options}
-    on_sqlite.settings = {"LEDGER_PARAMETERS": {"schema": "jobs"}}
+    on_sqlite.settings = {"LEDGER_PARAMETERS": {"schema": "jobs", "listen": "direct.test:5433"}}
     url = PostgresUrl.parse(on_sqlite.shell("from redrive.contrib.django import app; print(app.url)"))
     parts = conninfo_to_dict(url.conninfo)
     assert [parts[name] for name in ("dbname", "user", "password", "host", "port")] == list(
         connection_settings.values()
     )
     assert (parts["sslmode"], parts["options"].strip(), url.schema) == ("require", r"-c role=shop\ owner", "jobs")
+    assert (url.listen["host"], url.listen["port"]) == ("direct.test", "5433")
     assert "password" not in url.where
 
 

@@ -11,7 +11,7 @@ from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.checks import CheckResult
 from redrive.ledger.postgres import install, migrate
-from redrive.ledger.postgres.connect import PostgresUrl, connect, translate_errors
+from redrive.ledger.postgres.connect import PostgresUrl, connect, connect_listener, translate_errors
 from redrive.ledger.postgres.statements import get_statement
 
 if TYPE_CHECKING:
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 MIN_FREE_CONNECTIONS: Final = 10
 """Warn if fewer than this many connections are free."""
+_NOTIFICATION_TIMEOUT_S: Final = 2.0
 _EXPECTED_SETTINGS: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
     # name: (accepted values, whether another value is a failure rather than a warning, advice)
     "fsync": (("on",), True, "set fsync = on: without it a crash of the host can destroy the whole database"),
@@ -69,6 +70,8 @@ def run_checks(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
         yield from _check_settings(dict(_rows(conn, url, "check_settings")))
         yield _check_clock(conn, url)
         yield _check_pooler(conn, url)
+        if url.listen is not None and url.notify:
+            yield _check_listen(conn, url)
         yield _check_connection_headroom(*_rows(conn, url, "check_connections")[0])
         yield from _check_ledger(conn, url, environment, server.user)
 
@@ -126,12 +129,27 @@ def _check_pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResul
         return checks.ok("pooler", "one session per client")
     if url.detect_pooler:
         connect(url).close()  # selects the mode that the application would use
-    if url.pooled and not url.notify:
+    if url.pooled and (url.listen is not None or not url.notify):
         return checks.ok("pooler", "one session per transaction")
     advice = "add pooled=on to the ledger URL, so that redrive avoids session state and workers poll"
     if url.pooled:
-        advice = "remove notify=on from the ledger URL: this pooler does not deliver NOTIFY messages"
+        advice = "this pooler does not deliver notifications: remove notify=on from the ledger URL, or add listen=HOST"
     return checks.failed("pooler", "one session per transaction", advice)
+
+
+def _check_listen(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
+    """Check that a notification sent to the ledger arrives at the URL's ``listen`` address."""
+    advice = "workers only poll: set listen to the ledger's own server and database, bypassing the pooler"
+    try:
+        with closing(connect_listener(url)) as listener, translate_errors(url.where):
+            listener.execute(get_statement("listen", url.schema).dollar)
+            _rows(conn, url, "notify")
+            notifications = list(listener.notifies(timeout=_NOTIFICATION_TIMEOUT_S, stop_after=1))
+    except RedriveError as exc:
+        return checks.warning("listen", str(exc.__cause__ or exc).partition("\n")[0], advice)
+    if not notifications:
+        return checks.warning("listen", "no notification arrived", advice)
+    return checks.ok("listen", "notifications arrive")
 
 
 def _check_connection_headroom(

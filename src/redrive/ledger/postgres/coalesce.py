@@ -15,7 +15,7 @@ import queue
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, Final, Protocol, TypeVar
 
@@ -23,6 +23,7 @@ from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.base import EnqueueRequest, WriteRequest
 from redrive.ledger.postgres.accept import keys_of, size
 from redrive.ledger.postgres.batch_writer import PendingWrite
+from redrive.ledger.postgres.commit_watch import CommitWatch
 from redrive.ledger.postgres.transact import RETRY_TIMEOUT_S
 from redrive.process import fork
 from redrive.process.greenlets import PatchSafeLock, halt_if_forked
@@ -32,7 +33,9 @@ R = TypeVar("R")
 MAX_BATCH_ITEMS: Final = 2000
 MAX_BATCH_BYTES: Final = 16 * 1024 * 1024
 NOTIFY_INTERVAL_S: Final = 0.01
-"""Minimum seconds between a process's NOTIFYs, which serialize commits. A final NOTIFY covers any skipped ones."""
+"""Average seconds between a process's NOTIFYs, which serialize commits. A final NOTIFY covers any skipped ones."""
+NOTIFY_BURST: Final = 20
+"""NOTIFYs by which the application's transactions may run ahead of that rate."""
 BLOCKED_WRITE_THREADS: Final = 8
 """Number of threads for requests blocked by other transactions."""
 _log = logging.getLogger("redrive.ledger")
@@ -51,20 +54,32 @@ class BatchWriter(Protocol):
 
 
 class Coalescer:
-    """A thread that batches requests, plus a small pool for blocked ones. ``wake()`` notifies workers."""
+    """A thread that batches requests, plus a small pool for blocked ones.
+
+    Between batches, the thread sends the notifications that writes have skipped: with ``wake()`` for its own writes,
+    and with ``commit_watch`` for the application's transactions.
+    """
 
     def __init__(
-        self, writer: BatchWriter, wake: Callable[[], None] | None, clock: Callable[[], float] = time.monotonic
+        self,
+        writer: BatchWriter,
+        wake: Callable[[], None] | None,
+        clock: Callable[[], float] = time.monotonic,
+        commit_watch: CommitWatch | None = None,
     ) -> None:
         self._writer = writer
         self._wake = wake
         self._clock = clock
+        self._commit_watch = commit_watch
         self._queue: queue.SimpleQueue[PendingWrite | None] = queue.SimpleQueue()
         """Incoming requests. None wakes the thread to check for a pending notification or shutdown."""
         self._thread: threading.Thread | None = None
         self._lock = PatchSafeLock()
         self._closed = False
         self._notified_at = float("-inf")
+        """When this process last sent a NOTIFY on a connection of its own."""
+        self._budget_spent_until = float("-inf")
+        """The time by which all NOTIFYs so far would have been sent, at one per ``NOTIFY_INTERVAL_S``."""
         self._notify_pending = False
         """Whether work was committed without a NOTIFY, so that workers still need one."""
         self._next_batch: list[PendingWrite] = []
@@ -105,7 +120,7 @@ class Coalescer:
         self._submit(PendingWrite(order, rejected, deliver, loop))
         return await future
 
-    def _submit(self, pending: PendingWrite) -> None:
+    def _submit(self, pending: PendingWrite | None) -> None:
         with self._lock:
             if self._closed:
                 raise LedgerError("the ledger is closed")
@@ -125,8 +140,7 @@ class Coalescer:
             self._thread.join()
         if self._blocked_executor is not None:
             self._blocked_executor.shutdown(wait=True)
-        if self._notify_pending:
-            self._wake_now()
+        self._send_skipped()
 
     def _run(self) -> None:
         pid = os.getpid()
@@ -156,9 +170,27 @@ class Coalescer:
 
     # Notifying.
 
+    @contextlib.contextmanager
+    def caller_write(self) -> Iterator[bool]:
+        """Yield whether a write in the application's transaction should send NOTIFY. If not, one follows its commit."""
+        notify = self.may_notify()
+        yield notify
+        # Only after the write does the transaction have an ID.
+        if not notify and self._commit_watch is not None and self._commit_watch.add():
+            with contextlib.suppress(LedgerError, RuntimeError):  # closed, or out of threads: workers also poll
+                self._submit(None)
+
     def may_notify(self) -> bool:
-        """Return whether an application's transaction may send NOTIFY now. A skipped one is not sent later."""
-        return self._claim_notify_slot()
+        """Return whether the rate limit lets an application's transaction send NOTIFY now, and count it if so."""
+        with self._lock:
+            now = self._clock()
+            if self._wake is None or self._budget_spent_until - now >= NOTIFY_BURST * NOTIFY_INTERVAL_S:
+                return False
+            self._spend_budget(now)
+            return True
+
+    def _spend_budget(self, now: float) -> None:
+        self._budget_spent_until = max(self._budget_spent_until, now) + NOTIFY_INTERVAL_S
 
     def _claim_notify_slot(self) -> bool:
         """Return whether this write should send a NOTIFY, allowing at most one per ``NOTIFY_INTERVAL_S``."""
@@ -167,6 +199,7 @@ class Coalescer:
             if self._wake is None or now - self._notified_at < NOTIFY_INTERVAL_S:
                 return False
             self._notified_at = now
+            self._spend_budget(now)
             return True
 
     def _after_write(self, notified: bool, wrote_any: bool) -> None:
@@ -178,14 +211,27 @@ class Coalescer:
             if wrote_any and self._wake is not None:
                 self._notify_pending = not notified
 
-    def _wake_now(self) -> None:
+    def _skipped_delay_s(self) -> float | None:
+        """Return the seconds without a write after which to call :meth:`_send_skipped`, or None for never."""
+        if self._notify_pending:
+            return NOTIFY_INTERVAL_S
+        delay_s = None if self._commit_watch is None else self._commit_watch.delay_s()
+        return None if delay_s is None else max(delay_s, NOTIFY_INTERVAL_S)
+
+    def _send_skipped(self) -> None:
+        """Send one NOTIFY if work has been committed without one."""
         with self._lock:
-            self._notified_at, self._notify_pending = self._clock(), False
-        assert self._wake is not None
+            is_pending, self._notify_pending = self._notify_pending, False
         try:
-            self._wake()
+            if is_pending and self._wake is not None:
+                self._wake()
+            elif self._commit_watch is None or not self._commit_watch.check():
+                return
         except Exception as exc:
             _log.debug("could not notify workers: %s", exc)
+        with self._lock:
+            self._notified_at = self._clock()
+            self._spend_budget(self._notified_at)
 
     # Requests blocked by other transactions.
 
@@ -281,10 +327,10 @@ class Coalescer:
                 if group or self._closed:
                     request = self._queue.get_nowait()
                 else:
-                    request = self._queue.get(timeout=NOTIFY_INTERVAL_S if self._notify_pending else None)
+                    request = self._queue.get(timeout=self._skipped_delay_s())
             except queue.Empty:
-                if not group and self._notify_pending:
-                    self._wake_now()
+                if not (group or self._closed):
+                    self._send_skipped()
                 break
             if request is None:
                 break

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -29,7 +29,7 @@ from redrive.errors import (
 )
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.postgres.statements import get_statement
-from redrive.ledger.postgres.url_parameters import read_parameters
+from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters
 from redrive.process import fork
 from redrive.process.unix import require_unix
 
@@ -51,7 +51,8 @@ SCHEMES: Final = ("postgresql://", "postgres://")
 _DRIVER_SUFFIX: Final = re.compile(r"^(\w+)\+\w+(?=://)")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
 _HOST: Final = re.compile(r"(\[[^]@]*\]|[^]\[:@]*)(:\d{0,5})?")
-_DISPLAYED_PARAMETERS: Final = ("schema", "host", "port", "dbname", "service", "notify", "pooled", "pgbouncer")
+_OWN_PARAMETERS: Final = ("schema", "notify", "pooled", "pgbouncer", "listen")
+_DISPLAYED_PARAMETERS: Final = ("host", "port", "dbname", "service", *_OWN_PARAMETERS)
 _PARAMETER_NAME: Final = re.compile(r"[\w.-]{1,64}")
 _OPTIONS: Final = " ".join(
     f"-c {setting}"
@@ -114,6 +115,8 @@ class PostgresUrl:
     """Whether to avoid session state, for compatibility with a transaction pooler."""
     detect_pooler: bool = True
     """False if the URL sets ``pooled`` explicitly."""
+    listen: Mapping[str, str] | None = field(default=None, hash=False)
+    """The libpq parameters with which the LISTEN connection bypasses a pooler."""
 
     @classmethod
     def parse(cls, text: str) -> PostgresUrl:
@@ -147,8 +150,11 @@ class PostgresUrl:
             raise _invalid_url("the database name is missing")
         redrive_params: dict[str, str] = {}
         libpq_params = []
+        listen = None
         for name, value in read_parameters(parts.query):
-            if name in ("schema", "notify", "pooled", "pgbouncer"):
+            if name.lower() == "listen":  # validate every value that is displayed
+                listen = read_listen_address(value)
+            elif name in _OWN_PARAMETERS:
                 redrive_params[name] = value
             else:
                 libpq_params.append((name, value))
@@ -160,7 +166,7 @@ class PostgresUrl:
                 param="ledger",
             )
         pooled = _parse_switch(redrive_params, "pooled", _parse_switch(redrive_params, "pgbouncer", False))
-        notify = _parse_switch(redrive_params, "notify", not pooled)
+        notify = _parse_switch(redrive_params, "notify", not pooled or listen is not None)
         explicit_names = {name for name, _ in libpq_params}
         defaults = {
             "application_name": APPLICATION_NAME,
@@ -184,7 +190,14 @@ class PostgresUrl:
         )
         identity = f"{hosts.lower() or dict(libpq_params).get('host', 'local')}/{database} {schema}"
         return cls(
-            conninfo, display_url, identity, schema, notify, pooled, detect_pooler="pooled" not in redrive_params
+            conninfo,
+            display_url,
+            identity,
+            schema,
+            notify,
+            pooled,
+            detect_pooler="pooled" not in redrive_params,
+            listen=listen,
         )
 
     def check(self) -> None:
@@ -280,19 +293,24 @@ def connect(url: PostgresUrl, *, bare: bool = False) -> psycopg.Connection[Any]:
                 param="ledger",
                 hint="remove pooled=off from the ledger URL, or connect to the server directly",
             ) from None
-    url.pooled, url.notify = True, False
+    url.pooled, url.notify = True, url.notify and url.listen is not None
     _log.info("ledger %s is behind a connection pooler: switching to pooled mode", url)
     return _connect(url, bare=bare)
+
+
+def connect_listener(url: PostgresUrl) -> psycopg.Connection[Any]:
+    """Open the connection for LISTEN, to the URL's ``listen`` address if it has one."""
+    return connect(url) if url.listen is None else _connect(url, bare=True, address=url.listen)
 
 
 class _OptionsNotApplied(Exception):
     """A pooler rejected or ignored redrive's startup options."""
 
 
-def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
+def _connect(url: PostgresUrl, *, bare: bool, address: Mapping[str, str] | None = None) -> psycopg.Connection[Any]:
     psycopg_module = driver()
     conninfo = url.current_conninfo()
-    extra_args = {}
+    extra_args = dict(address or {})
     sets_options = not url.pooled and not bare
     if sets_options:
         url_options = psycopg_module.conninfo.conninfo_to_dict(conninfo).get("options") or ""

@@ -33,6 +33,7 @@ from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.batch_writer import RequestWriter
 from redrive.ledger.postgres.callers import CallerTransactions, check_transaction
 from redrive.ledger.postgres.coalesce import Coalescer
+from redrive.ledger.postgres.commit_watch import CommitWatch
 from redrive.ledger.postgres.connect import PostgresUrl, connect, detach_inherited_connections, translate_errors
 from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
@@ -78,7 +79,11 @@ class PostgresLedger:
         self._poller = PollState(self._transactions, self._notifier, due_positions)
         self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
         self._request_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
-        self._coalescer = Coalescer(self._request_writer, self._notifier.notify_remote if self.url.notify else None)
+        self._coalescer = Coalescer(
+            self._request_writer,
+            self._notifier.notify_remote if self.url.notify else None,
+            commit_watch=CommitWatch(self._notifier.notify_ended) if self.url.notify else None,
+        )
 
     def _reset_after_fork(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
@@ -188,8 +193,8 @@ class PostgresLedger:
         """Return a function that writes a request in the caller's transaction, with a rate-limited NOTIFY."""
 
         def work(tx: PostgresTx) -> R:
-            mode = accept.MODE_NOTIFY if self._coalescer.may_notify() else 0
-            return accept.write_request(tx, self._ledger_identity, order, mode)
+            with self._coalescer.caller_write() as notify:
+                return accept.write_request(tx, self._ledger_identity, order, accept.MODE_NOTIFY if notify else 0)
 
         return work
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
-from redrive.ledger.postgres.connect import PostgresUrl, connect
+from redrive.ledger.postgres.connect import PostgresUrl, connect_listener
 from redrive.ledger.postgres.connections import PostgresSession, QueryPlans
 from redrive.ledger.postgres.statements import get_statement
 
@@ -76,7 +76,7 @@ class Listener:
         failures = 0
         while not self._stop.is_set():
             try:
-                with connect(self._url) as conn:
+                with connect_listener(self._url) as conn:
                     if not self._url.notify:  # this connection detected a pooler
                         return
                     conn.pgconn.notify_handler = self._on_notification  # called during a borrower's statements

@@ -9,8 +9,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from redrive.errors import LedgerError
+from redrive.ledger.postgres.commit_watch import OpenTransactions
 from redrive.ledger.postgres.listen import Listener
 from redrive.ledger.postgres.transact import Transactions
+from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 
 if TYPE_CHECKING:
@@ -61,7 +63,9 @@ class Notifier:
                     self._workers.pop()
                     raise
                 # Set last, so that the next subscriber retries if start() fails.
-                self._listener = self._transactions.connections.lender = listener
+                self._listener = listener
+                if url.listen is None:  # another address might lead to another database
+                    self._transactions.connections.lender = listener
 
         def unsubscribe() -> None:
             with self._lock:
@@ -88,9 +92,24 @@ class Notifier:
 
     def register_sender(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
-        if (pid := conn.pgconn.backend_pid) not in self._own_pids:
+        # A pooler reports a made-up PID, and shares each backend with other processes.
+        if not self._transactions.url.pooled and (pid := conn.pgconn.backend_pid) not in self._own_pids:
             self._own_pids.add(pid)
             weakref.finalize(conn, self._own_pids.discard, pid)  # the server may give the PID to another client
+
+    def notify_ended(self, previous: OpenTransactions | None) -> OpenTransactions:
+        """Wake all workers if any of the ``previous`` transactions has ended, and return those that are still open.
+
+        Without ``previous``, always wake the workers, and return the transactions that are open now.
+        """
+        with self._transactions.connection() as conn:
+            self.register_sender(conn)
+            tx = PsycopgTx(conn, self._transactions.url.schema)
+            ((horizon, remaining, _),) = tx.rows(sql("notify_ended"), previous or (None, None))
+        current = OpenTransactions(horizon=horizon, remaining=remaining)
+        if current != previous:
+            self.notify_local()
+        return current
 
     def notify_remote(self) -> None:
         """Wake the workers of all other processes."""

@@ -1,4 +1,4 @@
-"""Translate the parameters that hosting providers put in PostgreSQL URLs for other drivers."""
+"""Translate URL parameters for libpq: ``listen``, and those that hosting providers add for other drivers."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import parse_qsl
+
+from redrive.errors import ConfigError
 
 _IGNORED: Final = frozenset(
     {
@@ -26,6 +28,33 @@ _IGNORED: Final = frozenset(
 _SSL_MODES: Final = {"true": "require", "false": "disable", "no-verify": "require"}
 """libpq's names for the TLS modes of asyncpg and node-postgres."""
 _SOCKET_FILE: Final = re.compile(r"(.+)/\.s\.PGSQL\.(\d+)")
+_LISTEN_SERVER: Final = re.compile(
+    r"(?!(?:on|off|true|false|0|1)$)(?P<host>[\w.-]+|\[[\da-fA-F:.]+\])(?::(?P<port>[0-9]{1,5}))?"
+)
+_LISTEN_DATABASE: Final = re.compile(r"[\w .$-]*")
+
+
+def read_listen_address(address: str) -> dict[str, str]:
+    """Return the libpq parameters that redirect a connection to ``HOST[:PORT][,...][/DATABASE]``."""
+    servers, _, database = address.partition("/")
+    hosts, ports = [], []
+    for server in servers.split(","):
+        match = _LISTEN_SERVER.fullmatch(server)
+        if match is None or not _LISTEN_DATABASE.fullmatch(database):
+            raise ConfigError(  # the value may be a whole URL with a password
+                "listen in the PostgreSQL URL must be HOST, HOST:PORT or HOST:PORT/DATABASE",
+                param="ledger",
+                hint="for example, listen=db.example.com:5432; the user and password are those of the ledger URL",
+            )
+        hosts.append(match["host"].strip("[]"))
+        ports.append(match["port"] or "5432")
+    return {
+        "host": ",".join(hosts),
+        "hostaddr": "",
+        "port": ",".join(ports),
+        "target_session_attrs": "read-write",  # a standby cannot listen
+        **({"dbname": database} if database else {}),
+    }
 
 
 def read_parameters(query: str) -> Iterator[tuple[str, str]]:

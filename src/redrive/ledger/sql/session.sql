@@ -81,6 +81,16 @@ LISTEN {schema}
 -- name: notify (postgres)
 SELECT pg_notify('{schema}', '')
 
+-- name: notify_ended (postgres)
+-- Count the open transactions with an ID below a horizon, and notify unless that count is unchanged. A snapshot lists
+-- only those below its xmax, and no later one has ended.
+-- $1 horizon, or null for a new one $2 previous count, or null
+SELECT h.horizon, o.remaining,
+       CASE WHEN o.remaining IS DISTINCT FROM $2::bigint THEN pg_notify('{schema}', '')::text END
+FROM coalesce($1::bigint, pg_current_xact_id()::text::bigint) AS h (horizon), pg_current_snapshot() AS s,
+     LATERAL (SELECT count(*) + greatest(h.horizon - pg_snapshot_xmax(s)::text::bigint, 0) AS remaining
+              FROM pg_snapshot_xip(s) AS x (id) WHERE x.id::text::bigint < h.horizon) AS o
+
 -- name: ping (postgres)
 SELECT 1
 
