@@ -40,8 +40,10 @@ def run_rows(
     failed: set[str] = set()
     missed = False
     for row in rows:
-        # Rows share the runs of a workload. It alternates with all of its baselines: A B C A B C.
-        related = dict.fromkeys(name for other in rows if other.workload == row.workload for name in other.workloads)
+        # Rows share the runs of a workload. Workloads that are compared alternate: A B C A B C.
+        related = dict.fromkeys(
+            name for other in rows if set(other.workloads) & set(row.workloads) for name in other.workloads
+        )
         for name in [name for name in related if name not in samples] * runs:
             if name not in failed and (sample := run_once(name, partial(scenario.workloads[name], rig))):
                 samples.setdefault(name, []).append(sample)

@@ -5,15 +5,10 @@ workers take turns to drain a short queue, because a machine's speed drifts by m
 
 ``outage`` fails tasks while a PostgreSQL ledger is stopped, and measures the memory of the worker's main process. It
 then starts PostgreSQL, and waits for the same worker to store the failures.
-
-Exit status 1: a target was missed.
-
-    python benchmarks/celery_capture.py [--only success|outage] [--tasks 300] [--runs 80] [--failures 100000]
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 import os
@@ -30,16 +25,14 @@ from pathlib import Path
 import psutil
 import redis
 from celery import Celery
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
-
-from tests.support.services.brokers import RedisServer
 from tests.support.services.postgres import PostgresServer
 
+from benchmarks.scenario import Context, Figures, Row, RunFailed, Scenario
+from benchmarks.support.redis_server import VolatileRedis
 from redrive import Redrive
 
-MAX_SLOWDOWN = 0.05
-MAX_GROWTH_MIB = 5
+TASKS_PER_TURN, TURNS = 300, 80
+FAILURES = 100_000
 WARM_UP_TASKS = 20
 OUTAGE_BATCHES = 20
 REPORT_QUEUE = "redrive.celery.unsaved"
@@ -84,12 +77,6 @@ def build_backlog(url: str, tasks: int) -> list[bytes]:
         return list(reversed(client.lrange("celery", 0, -1)))
 
 
-class VolatileRedis(RedisServer):
-    """Redis without an append-only file, which is its default."""
-
-    extra_options = ("--appendonly", "no")
-
-
 @dataclass
 class CeleryWorker:
     """A running worker and its broker."""
@@ -100,11 +87,11 @@ class CeleryWorker:
     client: redis.Redis
 
     def wait_until(self, condition: Callable[[], bool], interval_s: float = 0.05) -> None:
-        """Wait for a condition. Exit if the worker stops or takes too long."""
+        """Wait for a condition. Raises ``RunFailed`` if the worker stops or takes too long."""
         deadline = time.monotonic() + TIMEOUT_S
         while not condition():
             if self.process.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"the worker did not finish:\n{(self.folder / 'celery.log').read_text()[-5000:]}")
+                raise RunFailed(f"the worker did not finish:\n{(self.folder / 'celery.log').read_text()[-5000:]}")
             time.sleep(interval_s)
 
     def drain(self, backlog: list[bytes]) -> float:
@@ -145,17 +132,14 @@ def start_worker(*, with_capture: bool, ledger: str | None = None) -> Iterator[C
         yield worker
 
 
-def measure_success(tasks: int, runs: int) -> bool:
-    """Print the slowdown of successful tasks, and return whether it meets the target."""
+def measure_success(context: Context) -> Figures:
+    """Return the median slowdown of successful tasks."""
+    turns = context.scaled(TURNS, minimum=2)
     with VolatileRedis() as server:
-        backlog = build_backlog(server.url, tasks)
+        backlog = build_backlog(server.url, TASKS_PER_TURN)
     with start_worker(with_capture=False) as plain, start_worker(with_capture=True) as capturing:
-        _warm_up, *pairs = [(plain.drain(backlog), capturing.drain(backlog)) for _ in range(runs + 1)]
-    for label, durations in zip(("without capture", "with capture"), zip(*pairs, strict=True), strict=True):
-        print(f"{label:<16} {tasks / statistics.median(durations):>7,.0f}/s")
-    slowdown = statistics.median(1 - plain_s / capturing_s for plain_s, capturing_s in pairs)
-    print(f"capture slows successful tasks by {slowdown:.1%} (target: under {MAX_SLOWDOWN:.0%})")
-    return slowdown < MAX_SLOWDOWN
+        _warm_up, *pairs = [(plain.drain(backlog), capturing.drain(backlog)) for _ in range(turns + 1)]
+    return {"slowdown": statistics.median(1 - plain_s / capturing_s for plain_s, capturing_s in pairs)}
 
 
 def fail_tasks(worker: CeleryWorker, failures: int) -> list[float]:
@@ -176,42 +160,38 @@ def fail_tasks(worker: CeleryWorker, failures: int) -> list[float]:
     return samples
 
 
-def measure_outage(failures: int) -> bool:
-    """Print the worker's memory during a ledger outage, and return whether it was flat and every failure was stored."""
+def measure_outage(context: Context) -> Figures:
+    """Return the memory used during a ledger outage, and check that every failure is stored afterwards."""
+    failures = context.scaled(FAILURES)
     with PostgresServer.start() as postgres, start_worker(with_capture=True, ledger=postgres.url()) as worker:
         postgres.stop()
-        started = time.monotonic()
         samples = fail_tasks(worker, failures)
-        print(f"{failures:,} tasks failed during the outage, at {failures / (time.monotonic() - started):,.0f}/s")
-        print(f"worker memory: {samples[0]:.1f} MiB after the first batch, and at most {max(samples):.1f} MiB")
-        growth = max(samples) - samples[0]
-        print(f"growth: {growth:.1f} MiB (target: under {MAX_GROWTH_MIB} MiB)")
-        print(f"Redis memory: {worker.client.memory_usage(REPORT_QUEUE, samples=0) / failures:,.0f} bytes per failure")
+        redis_bytes = worker.client.memory_usage(REPORT_QUEUE, samples=0)
 
         def count_letters() -> int:
             return int(postgres.value("SELECT count(*) FROM redrive.dead_letter"))
 
         postgres.start_again()
-        started = time.monotonic()
         worker.wait_until(lambda: count_letters() >= failures and not worker.client.llen(REPORT_QUEUE), interval_s=1)
         letters, tasks = count_letters(), postgres.value("SELECT count(DISTINCT key) FROM redrive.delivery")
-        print(f"{letters:,} dead letters of {tasks:,} tasks stored {time.monotonic() - started:.0f} s after the outage")
-        print(f"worker memory after storing them: {worker.resident_mib():.1f} MiB")
-    return growth < MAX_GROWTH_MIB and letters == tasks == failures
+    if not letters == tasks == failures:
+        raise RunFailed(f"{failures} failures were stored as {letters} dead letters of {tasks} tasks")
+    return {"growth_mib": max(samples) - samples[0], "redis_kb": redis_bytes / failures / 1000}
 
 
-def main() -> int:
-    """Run the benchmark."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=("success", "outage"), help="run one workload")
-    parser.add_argument("--tasks", type=int, default=300, help="successful tasks per run")
-    parser.add_argument("--runs", type=int, default=80, help="runs with and without capture")
-    parser.add_argument("--failures", type=int, default=100_000, help="tasks that fail during the outage")
-    arguments = parser.parse_args()
-    is_fast = arguments.only == "outage" or measure_success(arguments.tasks, arguments.runs)
-    survives_outage = arguments.only == "success" or measure_outage(arguments.failures)
-    return 0 if is_fast and survives_outage else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+SCENARIO = Scenario(
+    rows=[
+        Row("slowdown", "Slowdown of successful no-op tasks", "success", "slowdown", "{:.1%}", at_most=0.05),
+        Row(
+            "worker_memory",
+            f"Worker's memory growth over {FAILURES:,} failures during a ledger outage",
+            "outage",
+            "growth_mib",
+            "{:.1f} MiB",
+            at_most=5,
+        ),
+        Row("redis_memory", "Redis memory per failure in that outage", "outage", "redis_kb", "{:.1f} kB"),
+    ],
+    workloads={"success": measure_success, "outage": measure_outage},
+    runs=1,
+)

@@ -1,4 +1,4 @@
-"""The console's pages on a large ledger: what ``make bench-console`` times, and what a test counts the rows of."""
+"""The console's pages on a large ledger: the benchmark times them, and a test counts the rows that they read."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
 
 
 def search_pages(app: Redrive) -> dict[str, str]:
-    """Return the searches and lists whose cost depends on the number of tenants, for the ledger of ``console_fill``."""
+    """Return the searches and lists whose cost depends on the number of tenants, for the ledger of ``fill.py``."""
     tenant = app.operations.dead_letters(limit=1).items[0].tenant
     searches = [
         ("/deliveries", "handler:mail error:KeyError since:3h"),

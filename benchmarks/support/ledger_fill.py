@@ -7,7 +7,6 @@ finished already; every constraint holds.
 
 from __future__ import annotations
 
-import random
 from typing import Any
 
 import psycopg
@@ -15,7 +14,6 @@ import psycopg
 from redrive import Redrive
 from redrive.app import JobSpec
 from redrive.domain import identity
-from redrive.domain.ordering import sequence_id
 from redrive.domain.policy import JOBS
 
 CHUNK = 250_000
@@ -144,22 +142,6 @@ def fill(
                 for statement in statements:
                     conn.execute(statement.encode(), params if "%(" in statement else None)
     return numbers
-
-
-def add_to_sequences(url: str, numbers: range, count: int) -> None:
-    """Deal dead deliveries without a destination into ``count`` new sequences of equal length, in a random order."""
-    names = [f"{numbers[0]}:{index % count}" for index in range(len(numbers))]
-    random.Random(0).shuffle(names)
-    with psycopg.connect(url) as conn:
-        conn.execute("SET LOCAL session_replication_role = replica")
-        conn.execute(
-            "UPDATE redrive.delivery_state SET blocked_us = 0 WHERE seq BETWEEN %s AND %s", (numbers[0], numbers[-1])
-        )
-        with conn.cursor().copy(
-            "COPY redrive.order_member (seq, key_id, place, blocks_when_dead, name) FROM STDIN"
-        ) as copy:
-            for seq, name in zip(numbers, names, strict=True):
-                copy.write_row((seq, sequence_id("default", "", name), seq, 0, name))
 
 
 def doubt(url: str, numbers: range) -> None:

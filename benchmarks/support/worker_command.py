@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import mmap
 import os
 import signal
@@ -12,9 +11,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
 
-from benchmarks.support.common import ledger_url
+from benchmarks.scenario import RunFailed
 
 TIMEOUT_S = 120
 
@@ -28,20 +26,8 @@ def start_times(folder: Path, count: int | None = None) -> memoryview[float]:
         return memoryview(mmap.mmap(file.fileno(), 0)).cast("d")
 
 
-@contextmanager
-def new_ledger(database: str, arguments: argparse.Namespace) -> Iterator[str]:
-    """Yield the URL for a durable ledger on ``sqlite`` or ``postgres``."""
-    from benchmarks.support.postgres_server import benchmark_server
-
-    if database == "sqlite":
-        yield ledger_url(arguments.file)
-        return
-    with benchmark_server(arguments.file.parent) as server:
-        yield server.url()
-
-
 def environment(**variables: str) -> dict[str, str]:
-    """Return the environment for a child process that imports the benchmarks."""
+    """Return the environment for a child process."""
     return {**os.environ, **variables}
 
 
@@ -70,24 +56,10 @@ def running(command: str, folder: Path, url: str) -> Iterator[subprocess.Popen[b
         raise
 
 
-def check_ledger(app: Any, *, delivered: int, dead: int = 0, verify: bool) -> None:
-    """Exit unless the ledger has recorded exactly these outcomes."""
-
-    def count(tx: Any) -> dict[int, int]:
-        schema = "redrive" if tx.dialect == "postgres" else "main"
-        return dict(tx.rows(f"SELECT disposition, count(*) FROM {schema}.delivery_state GROUP BY 1"))
-
-    states = app.ledger.read_sync(count)
-    if {4: 0, **states} != {2: delivered, 4: dead}:
-        raise SystemExit(f"expected {delivered} successes and {dead} dead letters, but the states are {states}")
-    if verify and not app.operations.verify().ok:
-        raise SystemExit("the ledger failed verification")
-
-
 def wait_until(condition: Callable[[], object], worker: subprocess.Popen[bytes]) -> None:
-    """Poll ``condition``. Exit if the worker ends or time runs out."""
+    """Poll ``condition``. Raises ``RunFailed`` if the worker ends or time runs out."""
     deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         if worker.poll() is not None or time.monotonic() > deadline:
-            raise SystemExit(f"the worker did not run every job (exit status {worker.returncode})")
+            raise RunFailed(f"the worker did not run every job (exit status {worker.returncode})")
         time.sleep(0.01)

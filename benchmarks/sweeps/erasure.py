@@ -1,32 +1,25 @@
 """The time to restore and to erase one tenant among 10,000, against one among 1,000.
 
-    .venv/bin/python benchmarks/erasure.py [--tenants 10000] [--runs 9] [--only postgres]
-
 Each tenant has jobs, an event, a sweep partition and an archived batch of 20 rows, in the ledger's database. The
 measured tenants and a fifth of the others have an endpoint. The others' archives are copies, made in SQL.
-The two sizes alternate. Exit status 1: the larger one takes over twice as long.
 """
 
 from __future__ import annotations
 
-import argparse
-import sys
-import tempfile
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
-from pathlib import Path
 from statistics import median
 
 import sqlalchemy as sa
 
-from benchmarks.support.postgres_server import benchmark_server
+from benchmarks.scenario import Context, Figures
 from redrive import AddressPolicy, JobSpec, Policy, Redrive
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.tables import PARTITION
 from redrive.webhooks.publish import Event
 
-BAR = 2.0
+SIZES = (1_000, 10_000)
+SAMPLES = 5
 ROWS = 20
 POLICY = {
     "table": "note",
@@ -44,10 +37,10 @@ SCHEMA = (
 )
 
 
-def fill(app: Redrive, tenant_count: int, runs: int) -> tuple[str, list[str]]:
+def fill(app: Redrive, tenant_count: int) -> tuple[str, list[str]]:
     """Create every tenant's data. Return the sweep, and the tenants to measure."""
     tenants = [f"tenant-{number:05}" for number in range(tenant_count)]
-    measured = tenants[:: tenant_count // (2 * runs)][: 2 * runs]
+    measured = tenants[:: tenant_count // (2 * SAMPLES)][: 2 * SAMPLES]
     app.init()
     target = app.cleanup_policies.target("notes")
     with target.write_transaction() as db:
@@ -110,45 +103,19 @@ def erase(app: Redrive, sweep: str, tenant: str) -> None:
     assert (report.state, report.counts["archived_records"], report.counts["deliveries"]) == ("done", ROWS, 7), report
 
 
-def compare(database: str, new_url: Callable[[int], str], options: argparse.Namespace) -> bool:
-    """Print the median times at both sizes, and return whether they meet the bar."""
-    sizes, ratios = (options.tenants // 10, options.tenants), []
+def measure(database: str, context: Context) -> Figures:
+    """Return the median milliseconds of each operation at each size. The sizes alternate."""
     settings = {"secret_keys": ["k" * 32], "address_policy": AddressPolicy.build(["127.0.0.0/8"], [443], False)}
+    times: dict[str, list[float]] = {}
     with ExitStack() as stack:
-        apps = {
-            size: stack.enter_context(Redrive(new_url(size), cleanup={"notes": POLICY}, **settings)) for size in sizes
-        }
-        contents = {size: fill(app, size, options.runs) for size, app in apps.items()}
-        for offset, operation in enumerate((restore, erase)):
-            times: dict[int, list[float]] = {size: [] for size in sizes}
-            for run in range(options.runs):
-                for size, (sweep, tenants) in contents.items():
-                    started = time.perf_counter()
-                    operation(apps[size], sweep, tenants[2 * run + offset])
-                    times[size].append(time.perf_counter() - started)
-            small, large = (median(times[size]) * 1000 for size in sizes)
-            ratios.append(large / small)
-            print(
-                f"{database} {operation.__name__}: {small:.0f} ms among {sizes[0]:,} tenants,"
-                f" {large:.0f} ms among {sizes[1]:,}, ratio {large / small:.2f} (bar {BAR})"
-            )
-    return max(ratios) <= BAR
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description="restoring and erasing one tenant among many")
-    parser.add_argument("--tenants", type=int, default=10_000, help="the larger size; the smaller is a tenth of it")
-    parser.add_argument("--runs", type=int, default=9)
-    parser.add_argument("--only", choices=["sqlite", "postgres"])
-    options, results = parser.parse_args(), []
-    with tempfile.TemporaryDirectory(prefix="redrive-bench-") as folder:
-        if options.only != "postgres":
-            results.append(compare("sqlite", lambda size: f"sqlite:///{folder}/{size}.db", options))
-        if options.only != "sqlite":
-            with benchmark_server(Path(folder)) as server:
-                results.append(compare("postgres", lambda size: server.url(server.create_database()), options))
-    return int(not all(results))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        ledgers = {}
+        for size in SIZES:
+            url = stack.enter_context(context.ledger_url(database))
+            app = stack.enter_context(Redrive(url, cleanup={"notes": POLICY}, **settings))
+            ledgers[size] = (app, *fill(app, context.scaled(size)))
+        for number, operation in enumerate([restore, erase] * SAMPLES):
+            for size, (app, sweep, tenants) in ledgers.items():
+                started_at = time.perf_counter()
+                operation(app, sweep, tenants[number])
+                times.setdefault(f"{operation.__name__}_{size}", []).append(time.perf_counter() - started_at)
+    return {name: median(samples) * 1000 for name, samples in times.items()}
