@@ -1,157 +1,110 @@
-"""Benchmark production traffic on PostgreSQL at default settings: ``make bench-saas``.
-
-Prints each row when it finishes, and updates that row in the output file. Exits with status 1 if a row misses its
-threshold or has no result. docs/benchmarks.md describes the workloads, and ``report.py`` publishes the results.
-"""
+"""Production traffic at default settings: many tenants, HTTPS, and a database 2 ms away."""
 
 from __future__ import annotations
 
-import argparse
-import json
-import os
-import signal
-import subprocess
-import sys
-import tempfile
-import time
-from collections.abc import Callable
-from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
-from typing import Any
 
-import postgres_suite
-from run import machine
+from benchmarks.saas import costs, idle, jobs, producers, webhooks
+from benchmarks.saas.queues import (
+    CeleryQueue,
+    GraphileQueue,
+    PgQueuerQueue,
+    ProcrastinateQueue,
+    RedriveQueue,
+    RedriveSyncQueue,
+    SerialProcrastinateQueue,
+)
+from benchmarks.saas.rig import Rig
+from benchmarks.saas.senders import GraphileSender, RedriveSender
+from benchmarks.scenario import Row, Scenario
 
-import redrive
-from benchmarks.peers import PeerFailed
-from benchmarks.peers.setup import PeersMissing
-from benchmarks.saas import jobs as saas_jobs
-from benchmarks.saas import webhooks as saas_webhooks
-from benchmarks.saas.rig import Rig, RunFailed
-from benchmarks.saas.rows import ROWS, Row, cells, evaluate
-from benchmarks.support.common import HERE, Figures
-from benchmarks.support.postgres_server import benchmark_server, has_statements
-from redrive.errors import RedriveError
-
-SOURCE = Path(redrive.__file__).resolve().parents[2]
-WORKLOADS: dict[str, Callable[[Rig], Figures]] = {
-    "burst": saas_webhooks.burst,
-    "burst_one_destination": partial(saas_webhooks.burst, one_destination=True),
-    "burst_stored_secrets": partial(saas_webhooks.burst, stored_secrets=True),
-    "burst_graphile": saas_webhooks.graphile_burst,
-    "burst_sync": partial(saas_webhooks.burst, sync_handler=True),
-    "hanging": partial(saas_webhooks.burst, hanging=True),
-    "hanging_sync": partial(saas_webhooks.burst, hanging=True, sync_handler=True),
-    "webhook_cost": saas_webhooks.cost,
-    "steady": partial(saas_jobs.steady, processes=4, handlers=50),
-    "steady_pgqueuer": partial(saas_jobs.pgqueuer_steady, processes=4, handlers=50),
-    "steady_one_worker": partial(saas_jobs.steady, processes=1, handlers=1),
-    "history": partial(saas_jobs.after_history, snapshot=False),
-    "history_snapshot": partial(saas_jobs.after_history, snapshot=True),
-    "failures": partial(saas_jobs.isolation, failures=True),
-    "no_failures": partial(saas_jobs.isolation, failures=False),
-    "pickup": saas_jobs.pickup,
-    "pickup_graphile": partial(saas_jobs.pickup, peer="graphile"),
-    "pickup_pgqueuer": partial(saas_jobs.pickup, peer="pgqueuer"),
-    "storage": saas_jobs.storage,
-    "commands": saas_jobs.commands,
+WORKLOADS = {
+    "network": producers.network,
+    "https_burst": partial(webhooks.burst, sender=RedriveSender),
+    "https_burst_graphile": partial(webhooks.burst, sender=GraphileSender),
+    "https_steady": partial(webhooks.steady, sender=RedriveSender),
+    "https_steady_graphile": partial(webhooks.steady, sender=GraphileSender),
+    "throttled": partial(webhooks.beside_blocked, cause="throttled"),
+    "paused": partial(webhooks.beside_blocked, cause="paused"),
+    "limited": partial(webhooks.beside_blocked, cause="limited"),
+    "unblocked": partial(webhooks.beside_blocked, cause=None),
+    # Slower queues get shorter backlogs, so that each run takes a few seconds.
+    "drain": partial(jobs.drain, system=RedriveQueue, count=10_000),
+    "drain_sync": partial(jobs.drain, system=RedriveSyncQueue, count=10_000),
+    "drain_graphile": partial(jobs.drain, system=GraphileQueue, count=10_000),
+    "drain_pgqueuer": partial(jobs.drain, system=PgQueuerQueue, count=10_000),
+    "drain_procrastinate": partial(jobs.drain, system=ProcrastinateQueue, count=500),
+    "drain_celery": partial(jobs.drain, system=CeleryQueue, count=500),
+    "sequence": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", sequence="account"),
+    "lock": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", lock="account"),
+    "lock_procrastinate": partial(jobs.drain, system=SerialProcrastinateQueue, count=150, lock="account"),
+    "overlap": partial(jobs.overlapping_pickup, system=RedriveQueue),
+    "overlap_procrastinate": partial(jobs.overlapping_pickup, system=ProcrastinateQueue),
+    "pooler_listen": partial(jobs.pooled_pickup, listen=True),
+    "pooler": partial(jobs.pooled_pickup, listen=False),
+    "round_trips": producers.round_trips,
+    "cold_start": producers.cold_start,
+    "idle": idle.idle,
+    "steady": partial(costs.single_jobs, system=RedriveQueue, processes=4, handlers=50),
+    "steady_pgqueuer": partial(costs.single_jobs, system=PgQueuerQueue, processes=4, handlers=50),
+    "steady_one_worker": partial(costs.single_jobs, system=RedriveQueue, processes=1, handlers=1),
+    "steady_one_worker_pgqueuer": partial(costs.single_jobs, system=PgQueuerQueue, processes=1, handlers=1),
+    "storage": costs.batched_jobs,
+    "webhook_cost": costs.webhooks,
 }
 
+COUNT, MILLISECONDS, MICROSECONDS, BYTES = "{:,.0f}", "{:,.1f} ms", "{:,.0f} µs", "{:,.0f} bytes"
+BLOCKED_TENANTS = {
+    "throttled": "tenants that responded with 429",
+    "paused": "paused tenants",
+    "limited": "tenants over a rate limit",
+}
+ASYNC_PEERS = {"procrastinate": "Procrastinate", "pgqueuer": "PgQueuer", "graphile": "graphile-worker"}
 
-def parse_arguments() -> argparse.Namespace:
-    names = [row.name for row in ROWS]
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument(
-        "--only", nargs="+", action="extend", choices=names, metavar="ROW", help=f"Rows to run: {', '.join(names)}"
-    )
-    parser.add_argument("--runs", type=int, default=3, help="Runs of each workload. Rows use medians (default: 3)")
-    parser.add_argument("--scale", type=float, default=1.0, help="Multiply every count, for a smoke test (default: 1)")
-    parser.add_argument(
-        "--limit", type=float, default=60, help="Seconds to wait for a run's deliveries, twice that for job backlogs"
-    )
-    parser.add_argument("--source", type=Path, help="Another checkout of redrive to measure")
-    parser.add_argument("--output", type=Path, help="Default: build/bench-saas.json, or -smoke.json or -before.json")
-    arguments = parser.parse_args()
-    if arguments.runs < 1 or not 0 < arguments.scale <= 1 or arguments.limit <= 0:
-        parser.error("--runs must be at least 1, --scale above 0 and at most 1, and --limit above 0")
-    if arguments.source and not (arguments.source / "src" / "redrive" / "__init__.py").exists():
-        parser.error(f"--source must be a checkout of redrive, but {arguments.source} has no src/redrive")
-    if arguments.output is None:
-        suffix = "-smoke" if arguments.scale < 1 else "-before" if arguments.source else ""
-        arguments.output = HERE.parent / "build" / f"bench-saas{suffix}.json"
-    return arguments
+# fmt: off
+ROWS = (
+    Row("network", "Measured round trip to the database", "network", "p50_ms", MILLISECONDS, at_most=2.5),
+    Row("https_burst", "First HTTPS webhook to each of 2,000 endpoints", "https_burst",
+        baseline="https_burst_graphile", baseline_title="graphile-worker", at_least=0.8, target=1.5),
+    Row("https_memory", "Peak worker memory in that burst", "https_burst", "memory_mb", "{:,.0f} MB",
+        baseline="https_burst_graphile", baseline_title="graphile-worker"),
+    Row("https_cpu", "Worker CPU per HTTPS webhook, one every 5 s to each of 2,000 endpoints", "https_steady", "cpu_us",
+        MICROSECONDS, baseline="https_steady_graphile", baseline_title="graphile-worker", at_most=1, target=0.5),
+    Row("https_handshakes", "TLS handshakes per webhook in that traffic, after each endpoint's first three",
+        "https_steady", "handshakes", "{:.3f}", at_most=0.1, target=0.02),
+    *(Row(f"beside_{cause}", f"Page reads per healthy webhook beside 300 {tenants}", cause, "page_reads", COUNT,
+          baseline="unblocked", baseline_title="No blocked tenants", at_most=1.5, target=1.1)
+      for cause, tenants in BLOCKED_TENANTS.items()),
+    Row("drain_celery", "Backlog of no-op sync jobs over 10,000 tenants, 16 at a time", "drain_sync",
+        baseline="drain_celery", baseline_title="Celery"),
+    *(Row(f"drain_{peer}", "Backlog of no-op async jobs over 10,000 tenants, 100 at a time", "drain",
+          baseline=f"drain_{peer}", baseline_title=title)
+      for peer, title in ASYNC_PEERS.items()),
+    *(Row(option, f"Jobs that share one {option}", option,
+          baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3)
+      for option in ("sequence", "lock")),
+    Row("pickup_overlap", "Median pickup after overlapping transactions", "overlap", "p50_ms", MILLISECONDS,
+        baseline="overlap_procrastinate", baseline_title="Procrastinate", at_most=1.5, target=0.9),
+    Row("pickup_pooler", "Median pickup behind pgbouncer, with a direct connection for LISTEN", "pooler_listen",
+        "p50_ms", MILLISECONDS, baseline="pooler", baseline_title="No direct connection"),
+    Row("round_trips", "Most round trips per enqueue, publish or batch in your transaction, with options",
+        "round_trips", "most", COUNT, at_most=2, target=1),
+    Row("cold_start", "Start Python, import and enqueue one job", "cold_start", "redrive_s", "{:.2f} s",
+        baseline="cold_start", baseline_title="Celery", baseline_figure="celery_s", at_most=1.2, target=0.8),
+    Row("idle_cpu", "An idle worker's CPU time per minute", "idle", "redrive_cpu_ms", "{:,.0f} ms",
+        baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1),
+    Row("idle_batches", "An idle worker's page reads per minute with 300 open batches", "idle",
+        "batches_300_page_reads", COUNT, baseline="idle", baseline_title="30 open batches",
+        baseline_figure="batches_30_page_reads", at_most=1.2, target=1),
+    Row("server_cpu_one_worker", "Server CPU per job at 100 single enqueues per second, 1 worker, 1 handler",
+        "steady_one_worker", "server_cpu_us", MICROSECONDS,
+        baseline="steady_one_worker_pgqueuer", baseline_title="PgQueuer"),
+    Row("server_cpu", "Server CPU per job at 100 single enqueues per second, 4 workers, 50 handlers", "steady",
+        "server_cpu_us", MICROSECONDS, baseline="steady_pgqueuer", baseline_title="PgQueuer", at_most=1, target=0.4),
+    Row("job_bytes", "Disk per finished job", "storage", "disk_bytes", BYTES, at_most=1050, target=700),
+    Row("leftover", "Disk per keyless job after retention", "storage", "leftover_bytes", BYTES, at_most=0),
+    Row("webhook_bytes", "Disk per delivered 1 KiB webhook", "webhook_cost", "disk_bytes", BYTES),
+)
+# fmt: on
 
-
-def use_source(checkout: Path) -> None:
-    """Restart this process, unless it already imports redrive from ``checkout``. Its children inherit the path."""
-    path = str(checkout.resolve() / "src")
-    if os.environ.get("PYTHONPATH") != path:
-        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONPATH": path})
-    if checkout.resolve() != SOURCE:
-        raise SystemExit(f"redrive was imported from {SOURCE} instead of {checkout}")
-
-
-def describe_run(arguments: argparse.Namespace) -> dict[str, Any]:
-    git = subprocess.run(["git", "-C", SOURCE, "describe", "--always", "--dirty"], capture_output=True, check=False)
-    return {
-        "scale": arguments.scale,
-        "runs": arguments.runs,
-        "commit": git.stdout.decode().strip() or SOURCE.name,
-        "machine": {**machine(), **postgres_suite.about()},
-    }
-
-
-def run_workload(rig: Rig, name: str) -> Figures:
-    """Run a workload once. A failure is recorded, so that the remaining rows still run."""
-    started_at = time.monotonic()
-    try:
-        figures = WORKLOADS[name](rig)
-    except (RunFailed, PeerFailed, RedriveError, subprocess.SubprocessError) as error:
-        figures = {"failed": str(error)}
-    summary = ", ".join(f"{key} {value:,.5g}" for key, value in figures.items() if isinstance(value, int | float))
-    print(f"    {name} ({time.monotonic() - started_at:.0f} s): {summary or 'failed'}", file=sys.stderr, flush=True)
-    return figures
-
-
-def print_row(row: Row, record: dict[str, Any]) -> None:
-    labels = ("", "against ", "ratio ", "required ", "target ")
-    parts = [label + text for label, text in zip(labels, cells(row, record), strict=True) if text]
-    print(f"{row.name:<14} {' | '.join(parts)}", *(f"    {note}" for note in record["notes"]), sep="\n", flush=True)
-
-
-def main() -> int:
-    arguments = parse_arguments()
-    if arguments.source:
-        use_source(arguments.source)
-    for name in [name for name in os.environ if name.startswith("REDRIVE_")]:
-        del os.environ[name]  # these would override the default settings
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the workers on the way out
-    if not has_statements():
-        raise SystemExit("page reads need pg_stat_statements: install PostgreSQL's contrib modules")
-    try:
-        about = describe_run(arguments)
-    except PeersMissing as error:
-        raise SystemExit(str(error)) from None
-    print(f"redrive {about['commit']}, scale {arguments.scale:g}, medians of {arguments.runs}", flush=True)
-
-    output: Path = arguments.output.absolute()
-    output.parent.mkdir(parents=True, exist_ok=True)
-    records = json.loads(output.read_text()) if output.exists() else {}
-    rows = [row for row in ROWS if arguments.only is None or row.name in arguments.only]
-    runs: dict[str, list[Figures]] = {}
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="saas-", dir=output.parent)))
-        rig = Rig(stack.enter_context(benchmark_server(folder)), folder, stack, arguments.scale, arguments.limit)
-        for row in rows:
-            # Rows share the runs of a workload. Those that a row adds alternate: A B A B A B.
-            for name in [name for name in row.workloads if name not in runs] * arguments.runs:
-                runs.setdefault(name, []).append(run_workload(rig, name))
-            records[row.name] = {**evaluate(row, runs), **about}
-            print_row(row, records[row.name])
-            output.write_text(json.dumps(records, indent=2) + "\n")
-    return int(any(records[row.name]["met"] is False or records[row.name]["result"] is None for row in rows))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+SCENARIO = Scenario(rows=ROWS, workloads=WORKLOADS, setup=Rig)

@@ -1,0 +1,59 @@
+"""The cost of workers that have nothing to run."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack
+
+from benchmarks.saas.application import application
+from benchmarks.saas.queues import PostgresQueue, ProcrastinateQueue, RedriveQueue
+from benchmarks.saas.rig import Rig, tenant_name
+from benchmarks.scenario import Figures
+from benchmarks.support.measure import Meter
+
+SETTLE_S = 5
+IDLE_S = 30
+OPEN_BATCHES = (30, 300)
+
+
+def _open_batches(queue: RedriveQueue, count: int) -> None:
+    """Create batches of three jobs that are due tomorrow."""
+    with application(queue.local_url) as app:
+        for tenant in map(tenant_name, range(count)):
+            members = [queue.spec(0, tenant=tenant, delay="1d") for _ in range(3)]
+            app.batch(members, on_success=queue.spec(0, tenant=tenant), tenant=tenant, allow_unknown=True)
+
+
+def idle(rig: Rig) -> Figures:
+    """Measure idle workers side by side, each on its own database. Each runs one job before and one afterwards."""
+    duration_s = rig.context.scaled(IDLE_S, minimum=5)
+    with ExitStack() as stack:
+        queues: dict[str, PostgresQueue] = {
+            "redrive": stack.enter_context(RedriveQueue.open(rig)),
+            "procrastinate": stack.enter_context(ProcrastinateQueue.open(rig)),
+        }
+        for count in OPEN_BATCHES:
+            queues[f"batches_{count}"] = ledger = stack.enter_context(RedriveQueue.open(rig))
+            _open_batches(ledger, count)
+        meters = {name: stack.enter_context(Meter(queue.local_url, settle=False)) for name, queue in queues.items()}
+        workers = {name: stack.enter_context(queue.workers(jobs=2)) for name, queue in queues.items()}
+        for name, queue in queues.items():
+            queue.admin.execute("VACUUM (ANALYZE)")
+            queue.enqueue(range(1))
+            workers[name].wait_for_jobs(range(1))
+        time.sleep(SETTLE_S)
+
+        for meter in meters.values():
+            meter.start()
+        cpu_before_s = {name: worker.cpu_s() for name, worker in workers.items()}
+        time.sleep(duration_s)
+        figures: Figures = {}
+        for name, worker in workers.items():
+            cpu_ms, cost = (worker.cpu_s() - cpu_before_s[name]) * 1000, meters[name].stop()
+            totals = {"cpu_ms": cpu_ms, "page_reads": cost.page_reads, "statements": cost.statements}
+            figures |= {f"{name}_{key}": total * 60 / duration_s for key, total in totals.items()}
+
+        for name, queue in queues.items():
+            queue.enqueue(range(1, 2))
+            workers[name].wait_for_jobs(range(2))
+        return figures

@@ -1,0 +1,25 @@
+"""A PgQueuer worker on asyncpg and uvloop, with the largest batch that its concurrency allows."""
+
+import asyncpg
+import uvloop
+from pgqueuer import PgQueuer
+from pgqueuer.db import AsyncpgDriver
+from pgqueuer.models import Job
+
+from benchmarks.saas.workers import load_options
+
+options, record_start = load_options()
+
+
+async def run_job(job: Job) -> None:
+    record_start(int(job.payload or b""))
+
+
+async def main() -> None:
+    queuer = PgQueuer(AsyncpgDriver(await asyncpg.connect(options.url)))
+    for number in range(options.handlers):
+        queuer.entrypoint(f"job_{number}")(run_job)
+    await queuer.qm.run(batch_size=options.concurrency // 2, max_concurrent_tasks=options.concurrency)
+
+
+uvloop.run(main())

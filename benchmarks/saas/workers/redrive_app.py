@@ -1,0 +1,33 @@
+"""The applications for ``redrive worker``: ``app`` has async tasks, and ``sync_app`` has sync ones."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from typing import Any
+
+from benchmarks.saas.application import application
+from benchmarks.saas.conditions import DOMAIN
+from benchmarks.saas.workers import load_options
+
+options, record_start = load_options()
+system_lookup = socket.getaddrinfo
+
+
+def stub_lookup(host: str | bytes | None, *args: Any, **kwargs: Any) -> Any:
+    """Resolve every name to loopback. A customer's name blocks the thread first, as a DNS query would."""
+    if DOMAIN in os.fsdecode(host or ""):
+        time.sleep(options.lookup_s)
+    return system_lookup(b"127.0.0.1", *args, **kwargs)
+
+
+async def job(n: int) -> None:
+    record_start(n)
+
+
+socket.getaddrinfo = stub_lookup
+app, sync_app = application(options.url, options.receiver_port), application(options.url)
+for number in range(options.handlers):
+    app.task(name=f"job_{number}")(job)
+    sync_app.task(name=f"job_{number}")(record_start)
