@@ -58,7 +58,7 @@ def test_long_jobs_spread_evenly_over_the_processes(tmp_path: Path, processes: i
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "soft_limit", "slots"),
-    [({}, 1024, 384), ({"webhook_slots": 200}, 656, 200), ({"slots": 50}, 356, 0)],
+    [({}, 1024, 384), ({"webhook_slots": 100}, 656, 100), ({"slots": 50}, 356, 0)],
 )
 def test_worker_raises_the_open_file_limit_and_caps_webhook_concurrency_to_fit_it(
     options: dict[str, int], soft_limit: int, slots: int

@@ -236,7 +236,8 @@ class ScriptedServer:
             event.set()
         for peer in list(self.peers):
             try:
-                peer.sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that waits in recv
+                # Wake a thread that waits in recv. SSLSocket.shutdown would make it read records undecrypted.
+                socket.socket.shutdown(peer.sock, socket.SHUT_RDWR)
             except OSError:
                 pass
         for thread in self._threads:

@@ -10,6 +10,7 @@ from redrive.bridge.outbox import open_outboxes
 from redrive.domain.handlers import has_registered_destinations
 from redrive.ledger.opening import is_postgres
 from redrive.process.threads import to_daemon_thread
+from redrive.runtime import open_files
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.periodic import create_auto_disabler
 from redrive.webhooks.catalog import DestinationCache
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from redrive.domain.ports import Handler
     from redrive.runtime.application import Application
     from redrive.worker.jobs import JobHandler
+    from redrive.worker.settings import WorkerSettings
 
 
 class WorkerHandlers(NamedTuple):
@@ -49,7 +51,7 @@ async def open_handlers(
     """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
     jobs, destination_cache = wrap_jobs(app), DestinationCache(app.ledger, app.address_policy, signing=app.signing)
     async with (
-        _open_sender(webhook_slots) as sender,
+        _open_sender(app.worker_settings, webhook_slots) as sender,
         open_outboxes(app.queues.values(), app.ledger) as outboxes,
         isolated_handlers(app, jobs, child_command) as isolated,
     ):
@@ -60,9 +62,13 @@ async def open_handlers(
 
 
 @contextlib.asynccontextmanager
-async def _open_sender(webhook_slots: int) -> AsyncIterator[Sender]:
-    # The slots already limit each destination. A lower limit here would make leased webhooks wait.
-    sender = Sender(max_connections=webhook_slots, max_per_endpoint=webhook_slots) if webhook_slots else Sender()
+async def _open_sender(settings: WorkerSettings, webhook_slots: int) -> AsyncIterator[Sender]:
+    sender = Sender(
+        max_connections=open_files.max_connections(settings, webhook_slots),
+        # Webhook slots already limit each destination. A lower limit here would make leased webhooks wait.
+        max_per_endpoint=webhook_slots or 100,
+        file_limit=open_files.soft_limit(),
+    )
     try:
         yield sender
     finally:

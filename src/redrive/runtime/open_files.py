@@ -1,8 +1,9 @@
-"""The number of webhook slots that the process's open-file limit allows."""
+"""The number of webhook slots and connections that the process's open-file limit allows."""
 
 from __future__ import annotations
 
 import contextlib
+import sys
 from typing import Final
 
 from redrive.domain.handlers import WEBHOOK
@@ -15,7 +16,25 @@ if IS_UNIX:
 _RESERVED_FILES: Final = 256
 """Descriptors set aside for the ledger, logs and isolated processes."""
 _FILES_PER_SLOT: Final = 2
-"""Each slot has one connection, active or idle. The second descriptor is for the application, DNS and connecting."""
+"""Each slot needs one connection. The second descriptor is for the application, DNS and connecting."""
+_SHARED_SLOT_CONNECTIONS: Final = 1000
+"""Maximum number of connections if webhooks use the regular slots."""
+
+
+def soft_limit() -> int:
+    """Return the process's current open-file limit."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return sys.maxsize if limit == resource.RLIM_INFINITY else limit
+
+
+def max_connections(settings: WorkerSettings, separate_slots: int) -> int:
+    """Return the limit on a worker's active and idle connections, given the result of :func:`webhook_slots`.
+
+    Each slot has one connection. Descriptors that the slots do not need allow more, which stay open between requests.
+    """
+    slots = separate_slots or settings.slots
+    spare_files = max(0, soft_limit() - _RESERVED_FILES - _FILES_PER_SLOT * slots)
+    return min(slots + spare_files // _FILES_PER_SLOT, 2 * separate_slots or _SHARED_SLOT_CONNECTIONS)
 
 
 def webhook_slots(settings: WorkerSettings, *, raised: bool = False) -> int:
@@ -49,7 +68,7 @@ def raise_limit(settings: WorkerSettings) -> None:
     It is raised no further because child processes inherit it, and some programs close every possible descriptor.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = _needed_files(settings)
+    needed = _needed_files(settings) + _FILES_PER_SLOT * _wanted_slots(settings)  # with a second connection per slot
     if soft != resource.RLIM_INFINITY and soft < needed:
         with contextlib.suppress(OSError, ValueError):  # a sandbox may forbid it
             new_soft = needed if hard == resource.RLIM_INFINITY else min(needed, hard)

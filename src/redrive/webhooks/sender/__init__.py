@@ -9,8 +9,9 @@ The result is a :class:`~redrive.webhooks.observation.Response` if a complete re
 arrived, and otherwise a :class:`~redrive.webhooks.observation.TransportFailure`. ``failure.sent`` is False only if
 writing the request never started.
 
-``request`` defines the inputs. ``dial`` opens connections using ``resolver``, ``proxy`` and ``tls``. ``protocol`` runs
-one exchange, ``pool`` allocates connections, and ``sender`` combines them.
+``request`` defines the inputs. ``dial`` opens connections using ``resolver``, ``proxy``, ``tls`` and ``handshake``.
+``protocol`` runs one exchange, over ``tls_transport`` for HTTPS. ``pool`` allocates connections and reuses them as
+``idle_timeouts`` and ``tcp_keepalive`` allow. ``sender`` combines them.
 """
 
 from redrive.webhooks.sender.request import (

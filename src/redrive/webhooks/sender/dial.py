@@ -20,12 +20,15 @@ from typing import Final
 
 from redrive.process import fork
 from redrive.webhooks.observation import Fault, Phase, TransportFailure
+from redrive.webhooks.sender.handshake import Handshaker
 from redrive.webhooks.sender.pool import EndpointPool, Pools
 from redrive.webhooks.sender.protocol import SenderConnection
 from redrive.webhooks.sender.proxy import open_tunnel
 from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Timeouts
 from redrive.webhooks.sender.resolver import Resolver, ResolverBusy, literal_address, public_name
+from redrive.webhooks.sender.tcp_keepalive import enable_probes
 from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_code
+from redrive.webhooks.sender.tls_transport import TlsSession, TlsTransport
 
 MAX_ADDRESSES: Final = 8
 """Maximum number of addresses to try per attempt. The SSRF check still covers all resolved addresses."""
@@ -57,7 +60,12 @@ class Dialler:
     ) -> None:
         self._resolver = resolver
         self._contexts = TlsContexts()
+        self._handshaker = Handshaker()
         self._connect_hook = connect_hook
+
+    def close(self) -> None:
+        """Stop the handshake threads."""
+        self._handshaker.close()
 
     async def dial(
         self, pools: Pools, pool: EndpointPool, timeouts: Timeouts, total_at: float
@@ -70,9 +78,14 @@ class Dialler:
         try:
             context = self._tls_context(endpoint)
             addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
+            session = None if context is None else await self._start_handshake(context, endpoint, total_at)
             sock = await self._connect_any(endpoint, addresses, timeouts, total_at)
-            return await self._start_transport(pools, pool, sock, context, timeouts, total_at)
+            if session is not None:
+                await self._finish_handshake(session, sock, min(pools.loop.time() + timeouts.tls, total_at))
+            return await self._start_transport(pools, pool, sock, session)
         except DialFailed as exc:
+            if exc.failure.detail in ("EMFILE", "ENFILE"):
+                pools.evict(pools.slots_in_use)
             return exc.failure
 
     # -- steps -----------------------------------------------------------------------------------
@@ -165,7 +178,7 @@ class Dialler:
             sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            enable_probes(sock)
             await _connect_socket(sock, address, port, until)
         except BaseException as exc:
             if sock is not None:
@@ -204,40 +217,37 @@ class Dialler:
             raise DialFailed(failure)
         return sock
 
+    async def _start_handshake(self, context: ssl.SSLContext, endpoint: HttpEndpoint, until: float) -> TlsSession:
+        try:
+            async with asyncio.timeout_at(until):
+                return await self._handshaker.start(context, endpoint.host.rstrip("."))
+        except (OSError, ValueError) as exc:
+            raise _dial_error(Phase.TLS, *_tls_fault(exc)) from None
+
+    async def _finish_handshake(self, session: TlsSession, sock: socket.socket, until: float) -> None:
+        try:
+            async with asyncio.timeout_at(until):
+                await self._handshaker.finish(session, sock)
+        except BaseException as exc:
+            sock.close()
+            if isinstance(exc, OSError):
+                raise _dial_error(Phase.TLS, *_tls_fault(exc)) from None
+            raise
+
     async def _start_transport(
-        self,
-        pools: Pools,
-        pool: EndpointPool,
-        sock: socket.socket,
-        context: ssl.SSLContext | None,
-        timeouts: Timeouts,
-        total_at: float,
+        self, pools: Pools, pool: EndpointPool, sock: socket.socket, session: TlsSession | None
     ) -> SenderConnection:
         loop = asyncio.get_running_loop()
-        connection = SenderConnection(pools, pool, sock, secure=context is not None)
+        connection = SenderConnection(pools, pool, sock, secure=session is not None)
         fork.register_after_fork(connection, fork.detach)
-        until = min(loop.time() + timeouts.tls, total_at)
+        protocol = connection if session is None else TlsTransport(session, connection)
         try:
             # The transport now owns the socket and closes it on every path.
-            if context is None:
-                await loop.create_connection(lambda: connection, sock=sock)
-                return connection
-            async with asyncio.timeout_at(until):
-                await loop.create_connection(
-                    lambda: connection,
-                    sock=sock,
-                    ssl=context,
-                    server_hostname=pool.endpoint.host.rstrip("."),
-                    # Keep asyncio's handshake timeout from firing before the enclosing one.
-                    ssl_handshake_timeout=timeouts.tls + 60.0,
-                    ssl_shutdown_timeout=1.0,
-                )
+            await loop.create_connection(lambda: protocol, sock=sock)
         except BaseException as exc:
             connection.abort()
-            if isinstance(exc, OSError | ValueError):
-                if context is None and isinstance(exc, OSError):
-                    raise _dial_error(Phase.CONNECT, _connect_fault(exc), _errno_name(exc)) from None
-                raise _dial_error(Phase.TLS, *_tls_fault(exc)) from None
+            if isinstance(exc, OSError):
+                raise _dial_error(Phase.CONNECT, _connect_fault(exc), _errno_name(exc)) from None
             raise
         finally:
             if not isinstance(loop, asyncio.BaseEventLoop):

@@ -11,18 +11,24 @@ Some receivers close the connection after each response without announcing it, w
 moment. The first connection to an endpoint is therefore a *trial*: no other is reused until it has served a second
 request. The others are watched for closure, and waiters wait briefly for the trial. After a peer closes soon after a
 response, reuse stays off until one of its connections remains open.
+
+A connection that has been idle for too long to reuse is *retired*: it carries no more requests, but stays open to show
+how long the receiver keeps idle connections.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import OrderedDict
 from collections.abc import Hashable
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import Final
 
+from redrive.webhooks.sender.idle_timeouts import MARGIN_S, IdleTimeouts
 from redrive.webhooks.sender.protocol import NEVER, SenderConnection
 from redrive.webhooks.sender.request import HttpEndpoint
+from redrive.webhooks.sender.tcp_keepalive import PROBE_AFTER_S
 
 DEADLINE_CHECK_INTERVAL_S: Final = 0.02
 """Seconds between deadline checks. One scan of busy connections and waiters is cheaper than a timer per request."""
@@ -33,7 +39,9 @@ KEEP_ALIVE_TRIAL_S: Final = 0.1
 """Maximum seconds that a request waits for the keep-alive trial before a new connection is opened."""
 MAX_CLOSERS: Final = 10_000
 """Maximum number of endpoints remembered as not supporting keep-alive."""
-MAX_IDLE: Final = 1000
+WATCH_S: Final = MARGIN_S + 1.0
+"""Seconds for which an unused connection is observed at a time. It may block a receiver that serves only one."""
+MAX_IDLE: Final = 4000
 """Maximum number of idle connections in all pools."""
 
 
@@ -50,7 +58,19 @@ _Waiter = asyncio.Future[SenderConnection | Slot | None]
 class EndpointPool:
     """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first."""
 
-    __slots__ = ("admitted", "endpoint", "idle", "keeps_alive", "queued", "slots_in_use", "trial", "waiters", "watched")
+    __slots__ = (
+        "admitted",
+        "endpoint",
+        "has_responded_since_retirement",
+        "idle",
+        "keeps_alive",
+        "queued",
+        "retired",
+        "slots_in_use",
+        "trial",
+        "waiters",
+        "watched",
+    )
 
     def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
@@ -65,6 +85,9 @@ class EndpointPool:
         """Admitted requests that wait for a connection, each with whether it needs a new one."""
         self.watched: list[SenderConnection] = []
         """Open connections that are not reused until the server is known to support keep-alive."""
+        self.retired: list[SenderConnection] = []
+        """Open connections that are never reused."""
+        self.has_responded_since_retirement = False
         self.keeps_alive = False
         """Whether keep-alive is known to work, because a connection has served a second request."""
         self.trial: SenderConnection | None = None
@@ -82,6 +105,8 @@ class Pools:
         max_per_endpoint: int,
         idle_s: float,
         max_age_s: float,
+        long_idle_s: float = 0.0,
+        file_limit: int = sys.maxsize,
     ) -> None:
         self.loop = loop
         self.slots_in_use = 0
@@ -89,19 +114,28 @@ class Pools:
         self._max_connections = max_connections
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
+        self._long_idle_s = max(idle_s, long_idle_s)
         self._max_age_s = max_age_s
+        self._file_limit = file_limit
+        self._idle_timeouts = IdleTimeouts()
         self._pools: dict[HttpEndpoint, EndpointPool] = {}
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         """The pools in which a request waits for a connection."""
         self._deadlines: dict[_Waiter, float] = {}
         self._open_connections: set[SenderConnection] = set()
+        self._near_file_limit: set[SenderConnection] = set()
         self._busy: set[SenderConnection] = set()
-        self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
-        """The idle and watched connections of all pools, least recently used first."""
+        self._idle: OrderedDict[SenderConnection, None] = OrderedDict()
+        self._long_idle: OrderedDict[SenderConnection, None] = OrderedDict()
+        """The idle connections of all pools that stay for ``idle_s`` and ``long_idle_s``, least recently used first."""
+        self._observed: OrderedDict[SenderConnection, None] = OrderedDict()
+        """The watched and retired connections of all pools, in the order in which they were set aside."""
+        self._unused = (self._idle, self._long_idle, self._observed)
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
         """Endpoints that closed a connection soon after a response, oldest first."""
         self._clock: asyncio.TimerHandle | None = None
         """The timer for the next deadline check."""
+        self._next_check_at = NEVER
         self._closing: asyncio.Future[None] | None = None
         """Set by :meth:`close`, and resolved when the last connection has closed."""
 
@@ -163,7 +197,7 @@ class Pools:
 
         ``watched`` connections are open, but unused until a ``trial`` connection shows that keep-alive works.
         """
-        if not fresh and pool.idle:
+        if not fresh and self.has_reusable(pool):
             return self.acquire_idle(pool)
         if self._closing is not None:
             return None
@@ -173,14 +207,28 @@ class Pools:
             for connection in pool.watched:
                 connection.deadline = min(connection.deadline, self.loop.time() + KEEP_ALIVE_TRIAL_S)
             return None  # if the trial succeeds, the watched connections become reusable
-        while self._is_full(pool) and (pool.idle or pool.watched):
-            min((*pool.idle, *pool.watched), key=lambda connection: connection.deadline).close()
-        if self.slots_in_use >= self._max_connections and self._unused:
-            self._close_least_recently_used()
+        while self._is_full(pool) and (unused := pool.retired or pool.idle + pool.watched):
+            min(unused, key=lambda connection: connection.deadline).close()
+        if self.slots_in_use >= self._max_connections:
+            self.evict(1)
         if self._is_full(pool) or self.slots_in_use >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
         self._allocate_slot(pool)
         return SLOT
+
+    def has_reusable(self, pool: EndpointPool) -> bool:
+        """Return whether :meth:`acquire_idle` has a connection that is safe to use, after retiring unsafe ones."""
+        now = self.loop.time()
+        while pool.idle:
+            connection = pool.idle[-1]
+            idle_s = self._idle_time(connection)
+            if now >= connection.max_age_at or (idle_s > PROBE_AFTER_S and connection.is_unreachable()):
+                connection.close()
+            elif idle_s < self._idle_timeouts.reusable_s(pool.endpoint, connection.announced_timeout_s, now):
+                return True
+            else:
+                self._retire(pool.idle.pop())
+        return False
 
     def acquire_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
@@ -221,16 +269,45 @@ class Pools:
         pool.slots_in_use += 1
         self.slots_in_use += 1
 
-    def _mark_busy(self, connection: SenderConnection) -> None:
-        del self._unused[connection]
-        self._busy.add(connection)
-
-    def _mark_unused(self, connection: SenderConnection) -> None:
+    def _unmark(self, connection: SenderConnection) -> None:
         self._busy.discard(connection)
-        self._unused[connection] = None
+        for unused in self._unused:
+            unused.pop(connection, None)
 
-    def _close_least_recently_used(self) -> None:
-        next(iter(self._unused)).close()
+    def _mark_busy(self, connection: SenderConnection) -> None:
+        self._unmark(connection)
+        self._busy.add(connection)
+        self._start_timer()
+
+    def _observe(self, connection: SenderConnection, seconds: float) -> None:
+        """Keep a connection open and unused for ``seconds``, to see whether the receiver closes it."""
+        connection.deadline = self.loop.time() + min(seconds, self._idle_s)
+        self._unmark(connection)
+        self._observed[connection] = None
+        self._start_timer()
+
+    def _retire(self, connection: SenderConnection) -> None:
+        pool = connection.pool
+        pool.retired.append(connection)
+        pool.has_responded_since_retirement = False
+        if pool.trial is connection:
+            pool.trial = None
+        self._observe(connection, WATCH_S)
+
+    def _idle_time(self, connection: SenderConnection) -> float:
+        return 0.0 if connection.responded_at is None else self.loop.time() - connection.responded_at
+
+    def evict(self, count: int) -> None:
+        """Close up to ``count`` unused connections. Observations that are nearly complete are the last to end."""
+        for _ in range(min(count, sum(map(len, self._unused)))):
+            candidates = chain(islice(reversed(self._observed), 1), islice(self._idle, 1), islice(self._long_idle, 1))
+            max(candidates, key=self._idle_time).close()
+
+    def _relieve_file_limit(self) -> None:
+        """Free the unused descriptors in the last quarter of the open-file limit, and a lower one to use instead."""
+        for connection in self._near_file_limit - self._busy:
+            connection.close()
+        self.evict(1)
 
     # -- releasing -------------------------------------------------------------------------------
 
@@ -245,13 +322,13 @@ class Pools:
             return
         pool = connection.pool
         connection.responded_at = now
+        pool.has_responded_since_retirement = True
         if not pool.keeps_alive and not self._may_reuse(connection):
             if self._waiting and not (pool.waiters and self._has_trial(pool)):
                 connection.close()
             else:
-                connection.deadline = now + (KEEP_ALIVE_TRIAL_S if self._waiting else self._idle_s)
                 pool.watched.append(connection)
-                self._mark_unused(connection)
+                self._observe(connection, KEEP_ALIVE_TRIAL_S if self._waiting else WATCH_S)
             return
         if pool.keeps_alive and pool.watched:
             watched, pool.watched = pool.watched, []
@@ -282,9 +359,13 @@ class Pools:
             if self.slots_in_use >= self._max_connections and not all(map(self._is_full, self._waiting)):
                 connection.close()
                 return
-        connection.deadline = now + self._idle_s
+        # An idle connection blocks a receiver that serves one at a time. Without a TLS handshake to reveal that,
+        # another worker would write its request, and time out with an unknown outcome.
+        stays_long = connection.secure or connection.announced_timeout_s is not None
+        connection.deadline = now + (self._long_idle_s if stays_long else self._idle_s)
         pool.idle.append(connection)
-        self._mark_unused(connection)
+        self._busy.discard(connection)
+        (self._long_idle if stays_long else self._idle)[connection] = None
 
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
@@ -302,22 +383,30 @@ class Pools:
         return pool.endpoint not in self._no_keep_alive and pool.trial is not None and pool.trial.broken is None
 
     def outlived(self, connection: SenderConnection) -> None:
-        """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
-        if connection.responded_at is not None:
-            kept_s = self.loop.time() - connection.responded_at
-            if kept_s >= min(self._idle_s, EARLY_CLOSE_S):
-                self._no_keep_alive.pop(connection.pool.endpoint, None)
+        """Record that the receiver kept an unused connection open until its deadline. Close it, or keep observing."""
+        pool, idle_s = connection.pool, self._idle_time(connection)
+        if idle_s >= min(self._idle_s, EARLY_CLOSE_S):
+            self._no_keep_alive.pop(pool.endpoint, None)
+            self._idle_timeouts.record_survival(pool.endpoint, idle_s)
+        # A later response on another connection shows that this one does not block the receiver.
+        is_harmless = pool.has_responded_since_retirement and self.slots_in_use < self._max_connections
+        if is_harmless and pool.retired == [connection] and idle_s < self._long_idle_s:
+            self._observe(connection, WATCH_S)
+        else:
+            connection.close()
 
     def ended(self, connection: SenderConnection) -> None:
         """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
         if connection.responded_at is None:
             return
-        if self.loop.time() - connection.responded_at >= EARLY_CLOSE_S:
-            self.outlived(connection)
+        pool, idle_s = connection.pool, self._idle_time(connection)
+        if idle_s >= EARLY_CLOSE_S:
+            self._no_keep_alive.pop(pool.endpoint, None)
+            self._idle_timeouts.record_close(pool.endpoint, idle_s, self.loop.time())
             return
-        pool = connection.pool
         pool.keeps_alive = False
-        pool.idle, pool.watched = [], pool.watched + pool.idle
+        while pool.idle:
+            self._retire(pool.idle.pop())
         self._no_keep_alive[pool.endpoint] = None
         if len(self._no_keep_alive) > MAX_CLOSERS:
             self._no_keep_alive.popitem(last=False)
@@ -331,9 +420,9 @@ class Pools:
     def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
-        self._unused.pop(connection, None)
+        self._unmark(connection)
         pool = connection.pool
-        for connections in (pool.idle, pool.watched):
+        for connections in (pool.idle, pool.watched, pool.retired):
             if connection in connections:
                 connections.remove(connection)
         self.free_slot(pool)
@@ -371,15 +460,25 @@ class Pools:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open_connections.add(connection)
         self._busy.add(connection)
+        if connection.fileno() >= self._file_limit * 3 // 4:  # every lower descriptor is in use
+            self._near_file_limit.add(connection)
+            self._relieve_file_limit()
         self._start_timer()
 
     def _start_timer(self) -> None:
-        if self._clock is None:
-            self._clock = self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
+        self._check_by(self.loop.time() + DEADLINE_CHECK_INTERVAL_S)
+
+    def _check_by(self, check_at: float) -> None:
+        """Check the deadlines no later than the event loop time ``check_at``."""
+        if check_at < self._next_check_at:
+            if self._clock is not None:
+                self._clock.cancel()
+            self._next_check_at, self._clock = check_at, self.loop.call_at(check_at, self._tick)
 
     def closed(self, connection: SenderConnection) -> None:
         """Stop tracking a closed connection. During shutdown, wake :meth:`close` if it was the last."""
         self._open_connections.discard(connection)
+        self._near_file_limit.discard(connection)
         self._busy.discard(connection)
         if self._closing is not None and not self._open_connections and not self._closing.done():
             self._closing.set_result(None)
@@ -387,21 +486,21 @@ class Pools:
     def _tick(self) -> None:
         """Time out overdue waiters and connections, close surplus idle ones, and restart the timer if needed."""
         now = self.loop.time()
+        self._next_check_at, self._clock = NEVER, None
         for waiter in [pending_waiter for pending_waiter, until in self._deadlines.items() if until <= now]:
             _abandon_waiter(waiter)
         # Unused connections expire in order, except that waiters shorten the deadlines of their pool's watched ones.
         candidates = chain(self._busy, *(pool.watched for pool in self._waiting))
         for connection in [candidate for candidate in candidates if candidate.deadline <= now]:
             connection.expire()
-        for connection in list(takewhile(lambda unused: unused.deadline <= now, self._unused)):
-            connection.expire()
-        while len(self._unused) > MAX_IDLE:
-            self._close_least_recently_used()
-        self._clock = (
-            self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
-            if self._open_connections or self._deadlines
-            else None
-        )
+        for unused in self._unused:
+            for connection in list(takewhile(lambda candidate: candidate.deadline <= now, unused)):
+                connection.expire()
+            if unused:
+                self._check_by(max(next(iter(unused)).deadline, now + DEADLINE_CHECK_INTERVAL_S))
+        self.evict(sum(map(len, self._unused)) - MAX_IDLE)
+        if self._busy or self._deadlines:
+            self._start_timer()
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""

@@ -20,13 +20,16 @@ from typing import Any, Final, NamedTuple, cast
 import httptools
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
+from redrive.webhooks.sender.idle_timeouts import announced_timeout
 from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, InvalidHead, parse_lenient_head
 from redrive.webhooks.sender.owner import ConnectionOwner
 from redrive.webhooks.sender.request import PreparedRequest, Request
+from redrive.webhooks.sender.tcp_keepalive import has_missed_probe
 from redrive.webhooks.sender.tls import tls_code
 
 NEVER: Final = float("inf")
 _NO_BODY_STATUSES = frozenset((204, 304))
+_MAX_CACHED_BYTES: Final = 2048
 _SLACK_BYTES: Final = 65_536
 """Bytes that chunk headers, extensions and trailers may use beyond eight times the body cap."""
 
@@ -74,6 +77,7 @@ class SenderConnection(asyncio.Protocol):
         "_status",
         "_total_at",
         "_transport",
+        "announced_timeout_s",
         "deadline",
         "fault",
         "has_slot",
@@ -101,6 +105,8 @@ class SenderConnection(asyncio.Protocol):
         """Event loop time after which the connection is too old to reuse."""
         self.responded_at: float | None = None
         """Event loop time of the last response after which the connection stayed open."""
+        self.announced_timeout_s: int | None = None
+        """The idle timeout in the latest ``Keep-Alive`` header."""
         self.requests_served = 0
         self.fault = Fault.LOST
         self.waiter: asyncio.Future[Observation] | None = None
@@ -129,7 +135,15 @@ class SenderConnection(asyncio.Protocol):
 
     def readable(self) -> bool:
         """Return whether the socket has data, an EOF or a reset that the event loop has not processed yet."""
-        return self._broken is not None or bool(self._poll.poll(0))
+        is_closing = self._transport is not None and self._transport.is_closing()
+        return self._broken is not None or is_closing or bool(self._poll.poll(0))
+
+    def is_unreachable(self) -> bool:
+        """Return whether the peer has stopped acknowledging TCP keepalive probes."""
+        transport = self._transport
+        if transport is None or transport.is_closing():
+            return False
+        return has_missed_probe(transport.get_extra_info("socket"))
 
     def abort(self) -> None:
         """Close immediately and free the slot. The future of any request in flight is abandoned."""
@@ -185,10 +199,12 @@ class SenderConnection(asyncio.Protocol):
         self._raw_head = b""
 
     def expire(self) -> None:
-        """Time out the current request, or close the connection if it is idle."""
+        """Time out the current request, or let the pool decide about an idle connection."""
         if self.waiter is None:
-            self.pools.outlived(self)
-            self.close()
+            if self.readable() or self.is_unreachable():
+                self.close()
+            else:
+                self.pools.outlived(self)
         elif self._head_done:
             self._finish_response(truncated=True, reuse=False)
         else:
@@ -216,6 +232,9 @@ class SenderConnection(asyncio.Protocol):
         # Settle first: release may hand this connection to the next exchange at once.
         self._resolve_waiter(Response(self._status, tuple(self._headers), body, truncated))
         if reuse:
+            if (timeout_s := announced_timeout(self._headers)) is not None:
+                self.announced_timeout_s = timeout_s
+            self._headers, self._body, self._raw_head = [], [], b""
             self.pools.release(self)
         elif truncated:
             self.abort()
@@ -248,6 +267,7 @@ class SenderConnection(asyncio.Protocol):
 
     def _resolve_waiter(self, observation: Observation) -> None:
         waiter, self.waiter = self.waiter, None
+        del self._request  # an idle connection must not keep the payload in memory
         self.deadline = NEVER
         if waiter is not None and not waiter.done():
             waiter.set_result(observation)
@@ -265,7 +285,7 @@ class SenderConnection(asyncio.Protocol):
         parser (llhttp) cannot be trusted with is marked as nonstandard and goes to a lenient parser.
         """
         if self.waiter is None:
-            self._broken = self._broken or "unsolicited"  # RFC 9112, 9.2: no request is outstanding
+            self._handle_disconnect("unsolicited")  # RFC 9112, 9.2: no request is outstanding
             self.abort()
             return
         if not self._bytes_received:
@@ -327,7 +347,8 @@ class SenderConnection(asyncio.Protocol):
         elif self._complete:
             reuse = self._keep_alive and not self._has_extra_data and self._ends_with_message(data, had_head)
             has_full_body = self._length and self._body_size == self._length  # a 304 may have a length but no body
-            if reuse and self._bytes_received == len(data) and has_full_body and not self._interim_count:
+            is_one_small_read = self._bytes_received == len(data) <= _MAX_CACHED_BYTES
+            if reuse and is_one_small_read and has_full_body and not self._interim_count:
                 self._cached_head = _CachedHead(
                     data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers)
                 )

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import sys
+from functools import partial
 
 from redrive.process import fork
 from redrive.webhooks.observation import Fault, Observation, Phase, TransportFailure
@@ -26,9 +28,11 @@ class Sender:
         max_connections: Maximum number of open connections in total.
         max_per_endpoint: Maximum number of requests in flight per :class:`RequestTemplate`, which is one destination.
             Requests without a template share this limit per endpoint.
-        idle_s: Seconds to keep an idle connection. Receivers commonly close theirs after 5.
+        idle_s: Seconds to keep an idle connection. It is reused only within the receiver's idle timeout.
+        long_idle_s: Replaces a shorter ``idle_s`` if the connection uses TLS or the receiver announces its timeout.
         max_age_s: Seconds after which a connection is retired, so that DNS and the SSRF check run again.
         resolver: DNS resolver. Defaults to :class:`SystemResolver` with one lookup for each connection.
+        file_limit: The process's open-file limit. Idle connections are closed when the process approaches it.
     """
 
     def __init__(
@@ -37,12 +41,22 @@ class Sender:
         max_connections: int = 1000,
         max_per_endpoint: int = 100,
         idle_s: float = 3.0,
+        long_idle_s: float = 60.0,
         max_age_s: float = 300.0,
         resolver: Resolver | None = None,
+        file_limit: int = sys.maxsize,
     ) -> None:
         if max_connections < 1 or max_per_endpoint < 1:
             raise ValueError("a sender needs at least one connection")
-        self._limits = (max_connections, max_per_endpoint, idle_s, max_age_s)
+        self._make_pools = partial(
+            Pools,
+            max_connections=max_connections,
+            max_per_endpoint=max_per_endpoint,
+            idle_s=idle_s,
+            long_idle_s=long_idle_s,
+            max_age_s=max_age_s,
+            file_limit=file_limit,
+        )
         self._dialler = Dialler(resolver or SystemResolver(max_lookups=max(32, max_connections)))
         self._pools: Pools | None = None
         self._closed = False
@@ -66,7 +80,7 @@ class Sender:
         fork.check()
         pools = self._pools
         if pools is None:
-            pools = self._pools = self._make_pools()
+            pools = self._pools = self._make_pools(asyncio.get_running_loop())
         now = pools.loop.time()
         total_at = now + request.timeouts.total
         pool, destination = pools.pool(request.endpoint), request.destination
@@ -79,7 +93,7 @@ class Sender:
                 return _POOL_TIMEOUT
             # Fast path: write to an idle connection with no pending data, without awaiting first.
             connection = None
-            if pool.idle and not request.fresh and not self._closed:
+            if not request.fresh and not self._closed and pools.has_reusable(pool):
                 connection = pools.acquire_idle(pool)
                 if connection.readable():
                     connection = await self._recheck(connection)
@@ -104,6 +118,7 @@ class Sender:
     async def close(self, grace_s: float = 1.0) -> None:
         """Close all connections. Requests in flight fail as lost, and later requests fail as unsent."""
         self._closed = True
+        self._dialler.close()
         if self._pools is not None:
             await self._pools.close(grace_s)
 
@@ -178,13 +193,3 @@ class Sender:
         if connection.broken == "unsolicited":
             return TransportFailure(phase, Fault.MALFORMED, sent=False, detail="unsolicited")
         return TransportFailure(phase, connection.fault, sent=False, detail=connection.broken or "closed")
-
-    def _make_pools(self) -> Pools:
-        connections, per_endpoint, idle_s, max_age_s = self._limits
-        return Pools(
-            asyncio.get_running_loop(),
-            max_connections=connections,
-            max_per_endpoint=per_endpoint,
-            idle_s=idle_s,
-            max_age_s=max_age_s,
-        )
