@@ -8,14 +8,21 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from benchmarks import sizing
 from benchmarks.results import Result, load
 
 PAGES = ("docs/benchmarks.md", "docs/sizing.md", "README.md")
 SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!-- end -->)", re.DOTALL)
+HEADLINE_ROWS = ("https_burst", "https_cpu", "drain_celery", "drain_graphile", "sequence")
+"""The production traffic rows that the README repeats."""
+DISK_ROWS = ("job_bytes", "leftover", "webhook_bytes")
+"""The production traffic rows that appear only on the sizing page."""
 
 
-def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    heading, *lines = ("| " + " | ".join(row) + " |" for row in (header, *rows))
+def table(rows: Iterable[Sequence[str]]) -> str:
+    """Render a Markdown table whose first row is the header."""
+    header, *body = rows
+    heading, *lines = ("| " + " | ".join(row) + " |" for row in (header, *body))
     return "\n".join([heading, "|" + "---|" * len(header), *lines])
 
 
@@ -32,7 +39,21 @@ def result_table(results: Sequence[Result]) -> str:
     header = ["Measurement", "redrive", "Compared with", "Ratio"]
     columns = len(header) if any(result.baseline is not None for result in results) else 2
     notes = textwrap.fill("".join(f"{mark} {origin}" for origin, mark in marks.items()).strip(), 120)
-    return f"{table(header[:columns], (row[:columns] for row in rows))}\n\n{notes}"
+    return f"{table(row[:columns] for row in (header, *rows))}\n\n{notes}"
+
+
+def production_sections(results: dict[str, Result]) -> dict[str, str]:
+    """Return the sections for which the production traffic scenario has results."""
+    sections = {"saas": result_table([result for name, result in results.items() if name not in DISK_ROWS])}
+    if results.keys() >= set(HEADLINE_ROWS):
+        sections["headlines"] = result_table([results[name] for name in HEADLINE_ROWS])
+    if results.keys() >= set(sizing.SOURCE_ROWS):
+        sources = [results[name] for name in sizing.SOURCE_ROWS]
+        costs = {workload: figures for result in sources for workload, figures in result.figures.items()}
+        origins = "\n".join(dict.fromkeys(map(provenance, sources)))
+        sections["costs"] = "\n\n".join([table(sizing.cost_rows(costs)), table(sizing.disk_rows(costs)), origins])
+        sections["example"] = table(sizing.example_rows(costs))
+    return sections
 
 
 def write_report(results_folder: Path, root: Path) -> None:
@@ -42,6 +63,8 @@ def write_report(results_folder: Path, root: Path) -> None:
         if any(result.scale != 1 for result in results.values()):
             raise SystemExit(f"{results_folder / name}.json has scaled results. Run {name} again without --scale.")
     sections = {name: result_table(list(results.values())) for name, results in scenarios.items()}
+    if "saas" in scenarios:
+        sections |= production_sections(scenarios["saas"])
 
     def replace(match: re.Match[str]) -> str:
         name = match["name"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -9,9 +10,9 @@ from pathlib import Path
 import pytest
 from benchmarks.__main__ import main
 from benchmarks.report import PAGES, write_report
-from benchmarks.results import load
+from benchmarks.results import PUBLISHED, load
 from benchmarks.runner import run_rows
-from benchmarks.scenario import Context, Figures, Row, RunFailed, Scenario
+from benchmarks.scenario import ROOT, Context, Figures, Row, RunFailed, Scenario
 
 DRAIN = Row("drain", "Drain", "ours", baseline="peer", baseline_title="Peer", at_least=0.9)
 MEMORY = Row("memory", "Memory", "memory", at_most=777)
@@ -60,6 +61,15 @@ def test_partial_rerun_updates_only_its_rows_and_the_report_names_both_versions(
     page = publish(tmp_path)
     assert all(text in page for text in ("Before", "2.00x", "888", "v1", "v2", "After"))
     assert not any(text in page for text in ("stale", "55", "777"))
+
+
+def test_manual_shows_the_saved_results(tmp_path: Path) -> None:
+    (tmp_path / "docs").mkdir()
+    for page in PAGES:
+        shutil.copyfile(ROOT / page, tmp_path / page)
+    write_report(PUBLISHED, tmp_path)
+    for page in PAGES:
+        assert (tmp_path / page).read_bytes() == (ROOT / page).read_bytes(), f"{page} is stale: run make bench-report"
 
 
 def test_scaled_results_are_not_published(tmp_path: Path) -> None:
