@@ -18,6 +18,7 @@ from tests.support.failover_rig import rewindable
 from tests.support.raw_sql import execute
 
 from redrive import UNIQUE, JobSpec, Policy, Redrive
+from redrive.ledger.lifecycle.batch_watches import summarize_watches
 from redrive.runtime.batch_watcher import settle_batches
 
 pytestmark = [pytest.mark.full, pytest.mark.promise("batch-callbacks")]
@@ -184,3 +185,27 @@ def test_open_batch_continues_on_a_copied_ledger(tmp_path, database):
     drain(database, tmp_path)
     results = [1, "parent", "first", "second"]
     assert callback_runs(tmp_path) == [["import", handler, 0, results] for handler in ("complete", "success")]
+
+
+def test_batch_that_is_open_at_the_upgrade_is_signalled_by_the_previous_release(url, tmp_path):
+    def run_previous_release(statements):
+        script = f"""
+from redrive import JobSpec, Redrive
+from redrive.runtime import batch_watcher
+batch_watcher._changed = lambda *arguments: []  # leaves the batch to the current release
+app = Redrive({url!r})
+app.handler("member")(lambda context, payload: None)
+app.handler("success")(lambda context, payload: None)
+{statements}"""
+        variables = environment(PYTHONPATH=str(tmp_path / "source/src"))
+        subprocess.run([sys.executable, "-c", script], env=variables, check=True, timeout=120)
+
+    extract(commits()["0.6.0"], tmp_path / "source")
+    run_previous_release("app.init(); app.batch([JobSpec('member', key=1)], on_success=JobSpec('success', key=1))")
+    with Redrive(url) as app:
+        app.init()
+        assert settle_batches(app.ledger)
+        assert not app.ledger.peek_sync(summarize_watches).has_unarmed
+        run_previous_release("app.run(burst=True)")
+        assert (count_callback_enqueues(app), settle_batches(app.ledger), count_callback_enqueues(app)) == (0, True, 1)
+        assert app.operations.verify().problems == ()

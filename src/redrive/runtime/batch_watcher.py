@@ -1,102 +1,111 @@
-"""The workers' polling of open batches, which enqueues their callbacks."""
+"""The duty that advances batches whose watched member has changed, which enqueues their callbacks."""
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import threading
 import time
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from redrive.errors import LedgerBusy, LedgerVersion
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.batch_watches import UnarmedWatch, arm, list_unarmed, summarize_watches
 from redrive.ledger.lifecycle.batches import Awaits, advance
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.signals import WorkSignal
-from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import DutyKind
-from redrive.ledger.tx import Row, Tx
 from redrive.worker.duties import Duty
 from redrive.worker.maintenance import DutyResult, in_thread
 
 TURN_S: Final = 2.0
-"""Seconds between a worker's checks for open batches, and the length of one worker's turn at polling them."""
+"""Seconds between a worker's checks for unarmed watches, and the length of one worker's turn at polling them."""
 _POLL_S: Final = 0.2
-_REPLAY_TURN_S: Final = 5.0
-"""Seconds between polls of failed batches, which can wait for months."""
+_ARM_CHUNK: Final = 200
 _IDLE_FACTOR: Final = 10
 """A polling worker rests at least this many times as long as it took to find the batches that have changed."""
 _log = logging.getLogger("redrive.batches")
 
 
 class BatchWatcher(Duty):
-    """Enqueues callbacks. It polls for as long as batches are running and it wins each turn. Turns only save work."""
+    """Enqueues callbacks. It polls for as long as watches are unarmed and it wins each turn. Turns only save work."""
 
     def __init__(self, ledger: Ledger) -> None:
-        super().__init__(DutyKind.BATCHES, TURN_S, signal=WorkSignal.BATCHES)
+        self._woken = asyncio.Event()
+        super().__init__(DutyKind.BATCHES, TURN_S, signal=WorkSignal.BATCHES, urgent=self._woken)
         self._ledger = ledger
-        self._turn_ends_at = -math.inf
+        self._turn_ends_at = self._checked_at = -math.inf
+        self._has_running = False
+
+    def on_new_work(self) -> None:
+        """Check the ledger soon if a batch is running, because an operator may have cancelled a member."""
+        if self._has_running:
+            self._woken.set()
+
+    def on_outcomes(self) -> None:
+        """Check the ledger soon, unless a recent check found no running batch."""
+        if self._has_running or time.monotonic() >= self._checked_at + TURN_S:
+            self._woken.set()
 
     async def _run(self, final: bool) -> DutyResult:
         return await in_thread(self._settle if final else self._poll)()
 
     def _poll(self, stop: threading.Event) -> DutyResult:
-        ledger, worked = self._ledger, False
-        if time.monotonic() >= self._turn_ends_at:
-            has_running, has_failed = _open_batches(ledger)
-            if has_failed and try_acquire_turn(ledger, "failed batches", _REPLAY_TURN_S):
-                worked = self._advance(_changed(ledger, "batch_watch_resolved"), stop)
-            if not (has_running and try_acquire_turn(ledger, "batches", TURN_S)):
-                return DutyResult(worked)
+        ledger = self._ledger
+        summary = ledger.peek_sync(summarize_watches)
+        self._checked_at, self._has_running = time.monotonic(), summary.has_running
+        if self._checked_at >= self._turn_ends_at:
+            if not (summary.has_unarmed and try_acquire_turn(ledger, "batch watches", TURN_S)):
+                return DutyResult(rest_s=_POLL_S)
             self._turn_ends_at = time.monotonic() + TURN_S
         started_at = time.monotonic()
-        changed = _changed(ledger, "batch_watch_ended")
+        watches = ledger.read_sync(list_unarmed) if summary.has_unarmed else []
         rest_s = min(max(_POLL_S, _IDLE_FACTOR * (time.monotonic() - started_at)), TURN_S)
-        return DutyResult(self._advance(changed, stop) or worked, rest_s, again_s=0.0)
+        # Other workers rely on this one until its turn ends.
+        return DutyResult(bool(_review(ledger, watches, stop)), rest_s, again_s=0.0)
 
     def _settle(self, stop: threading.Event) -> DutyResult:
-        return DutyResult(self._advance(_all_changed(self._ledger), stop))
-
-    def _advance(self, changed: list[Row], stop: threading.Event) -> bool:
-        """Advance batches, and return whether any has advanced or only waits for a lock."""
-        return bool(_advance_each(self._ledger, changed, stop))
+        return DutyResult(bool(_review_all(self._ledger, stop)))
 
 
 def settle_batches(ledger: Ledger, stop: threading.Event | None = None) -> bool:
     """Enqueue every callback that is due. Return False if a lock postponed a batch. Blocks."""
-    return all(_advance_each(ledger, _all_changed(ledger), stop or threading.Event()))
+    return all(_review_all(ledger, stop or threading.Event()))
 
 
-def _all_changed(ledger: Ledger) -> list[Row]:
-    if not any(_open_batches(ledger)):
+def _review_all(ledger: Ledger, stop: threading.Event) -> list[bool]:
+    if not ledger.peek_sync(summarize_watches).has_unarmed:
         return []
-    return _changed(ledger, "batch_watch_ended") + _changed(ledger, "batch_watch_resolved")
+    return _review(ledger, ledger.read_sync(list_unarmed), stop)
 
 
-def _open_batches(ledger: Ledger) -> Row:
-    row: Row = ledger.peek_sync(lambda tx: tx.rows(sql("batch_watch_any")))[0]
-    return row
+def _review(ledger: Ledger, watches: list[UnarmedWatch], stop: threading.Event) -> list[bool]:
+    """Advance the batches that have changed, and arm the others. Return the results of :func:`_advance_each`."""
+    results = _advance_each(ledger, sorted(watch for watch in watches if watch.has_changed), stop)
+    now = ledger.estimate()
+    seqs = [watch.seq for watch in watches if watch.can_arm(now)]
+    with suppress(LedgerBusy):  # the next poll tries again
+        for start in range(0, len(seqs), _ARM_CHUNK):
+            if stop.is_set():
+                break
+            ledger.transact_sync(partial(arm, seqs[start : start + _ARM_CHUNK]), "batch")
+    return results
 
 
-def _changed(ledger: Ledger, statement: str) -> list[Row]:
-    def query(tx: Tx) -> list[Row]:
-        prefer_index_scans(tx)
-        return tx.rows(sql(statement))
-
-    return ledger.read_sync(query)
-
-
-def _advance_each(ledger: Ledger, changed: list[Row], stop: threading.Event) -> list[bool]:
+def _advance_each(ledger: Ledger, changed: list[UnarmedWatch], stop: threading.Event) -> list[bool]:
     """Advance each batch, so that one batch cannot delay the others.
 
     Return a value for each batch that this release can advance: False if a lock postponed it.
     """
     results = []
-    for batch, awaits in changed:
+    for watch in changed:
         if stop.is_set():
             break
         try:
-            results.append(advance(ledger, batch, Awaits(awaits)))
+            results.append(advance(ledger, watch.batch, Awaits(watch.awaits)))
         except LedgerBusy:
             results.append(False)
         except LedgerVersion as exc:

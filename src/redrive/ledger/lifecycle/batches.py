@@ -1,7 +1,7 @@
 """State transitions of batches: settling a batch whose members have finished, and cancelling its members.
 
 Claims and outcomes know nothing of batches. Instead, each open batch watches one member that must change before the
-batch can, so a poll costs one lookup per open batch. A watch is only a hint. Callbacks are decided by :func:`settle`,
+batch can (see :mod:`.batch_watches`). A watch is only a hint. Callbacks are decided by :func:`settle`,
 which locks the batch, counts its members in one snapshot, and commits the callback together with the batch's state.
 """
 

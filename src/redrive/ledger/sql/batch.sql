@@ -232,24 +232,35 @@ UPDATE {schema}.batch_watch SET awaits = 0, seq = 0 WHERE batch = $1::bigint AND
 -- name: batch_watch_delete
 DELETE FROM {schema}.batch_watch WHERE batch = $1::bigint
 
--- name: batch_watch_any
--- Whether any batch is running or being cancelled, and whether any awaits a replay.
-SELECT EXISTS (SELECT 1 FROM {schema}.batch_watch WHERE awaits IN (0, 2)),
-       EXISTS (SELECT 1 FROM {schema}.batch_watch WHERE awaits = 1)
+-- name: batch_watch_summary
+-- A WatchSummary.
+SELECT (SELECT min(seq) FROM {schema}.batch_watch WHERE coalesce(armed_seq, -1) <> seq) IS NOT NULL,
+       (SELECT min(awaits) FROM {schema}.batch_watch) = 0
 
--- name: batch_watch_ended
--- The batches whose watched member has finished, and those that are being cancelled.
-SELECT w.batch, w.awaits FROM {schema}.batch_watch w
-WHERE w.awaits IN (0, 2) AND coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) > 1
+-- name: batch_watch_unarmed
+-- UnarmedWatch rows. A dead letter has changed once it is replayed, discarded or deleted, or has had a late success. A
+-- batch that is being cancelled watches no delivery, and so has always changed. $1 first seq $2 last seq
+SELECT w.batch, w.awaits, w.seq,
+       CASE WHEN w.awaits = 1
+            THEN coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) <> 4
+                 OR (SELECT count(*) FROM {schema}.dead_letter l WHERE l.seq = w.seq AND l.state || '' = 'discarded') > 0
+                 OR (SELECT count(*) FROM {schema}.transition t
+                     WHERE t.seq = w.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op')) > 0
+            ELSE coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) > 1 END,
+       (SELECT CASE s.disposition WHEN 1 THEN s.started_at END FROM {schema}.delivery_state s WHERE s.seq = w.seq)
+FROM {schema}.batch_watch w
+WHERE coalesce(w.armed_seq, -1) <> w.seq AND w.seq BETWEEN $1::bigint AND $2::bigint
+ORDER BY w.seq
 
--- name: batch_watch_resolved
--- The batches whose watched dead letter has been replayed or discarded, or has had a late success.
-SELECT w.batch, w.awaits FROM {schema}.batch_watch w
-WHERE w.awaits = 1
-  AND (coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) <> 4
-       OR (SELECT count(*) FROM {schema}.dead_letter l WHERE l.seq = w.seq AND l.state || '' = 'discarded') > 0
-       OR (SELECT count(*) FROM {schema}.transition t
-           WHERE t.seq = w.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op')) > 0)
+-- name: batch_member_mark
+-- A marked row is written again, so that a transaction whose snapshot lacks the armed watch cannot finish it. $1 seq
+UPDATE {schema}.delivery_state SET is_watched = 1 WHERE seq = $1::bigint AND disposition + 0 <= 1
+
+-- name: batch_watch_arm
+-- Skipping a locked watch avoids waiting while members are locked. $2 awaits $3 seq
+UPDATE {schema}.batch_watch SET armed_seq = seq
+WHERE batch = (SELECT w.batch FROM {schema}.batch_watch w
+               WHERE w.batch = $1::bigint AND w.awaits + 0 = $2::smallint AND w.seq = $3::bigint FOR UPDATE SKIP LOCKED)
 
 -- name: batch_expired
 -- Closed batches whose callbacks cannot run again, and whether each can be forgotten. A batch with a key outlives its
@@ -286,9 +297,12 @@ DELETE FROM {schema}.batch_callback WHERE batch = $1::bigint
 DELETE FROM {schema}.batch WHERE batch = $1::bigint
 
 -- name: batch_verify
--- For the next batches: number, ID, whether it is watched, whether the watched delivery is a member or has ended (a
--- successor takes its place), and the number of members that belong to another tenant. $1 after $2 limit
+-- For the next batches: number, ID, whether it is watched, whether its watch is unarmed or will be signalled, whether
+-- the watched delivery is a member or has ended (a successor takes its place), and the number of members that belong to
+-- another tenant. $1 after $2 limit
 SELECT b.batch, b.batch_id, w.batch IS NOT NULL,
+       coalesce(w.armed_seq, -1) <> w.seq
+       OR (SELECT s.disposition = 4 OR (s.disposition <= 1 AND s.is_watched = 1) FROM {schema}.delivery_state s WHERE s.seq = w.seq),
        coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) > 1
        OR EXISTS (SELECT 1 FROM {schema}.batch_member m WHERE m.seq = w.seq AND m.batch = b.batch),
        (SELECT count(*) FROM {schema}.batch_member m

@@ -8,7 +8,7 @@ WITH RECURSIVE handlers (handler) AS (
   SELECT (SELECT s.handler FROM {schema}.tenant_schedule s WHERE s.handler > h.handler ORDER BY s.handler LIMIT 1)
   FROM handlers h WHERE h.handler IS NOT NULL
 )
-SELECT EXISTS (SELECT 1 FROM {schema}.batch_watch WHERE awaits IN (0, 1, 2)),
+SELECT (SELECT min(seq) FROM {schema}.batch_watch WHERE coalesce(armed_seq, -1) <> seq) IS NOT NULL,
        (SELECT min(wakeup) FROM {schema}.order_wakeup) IS NOT NULL
          OR (SELECT min(review_at) FROM {schema}.order_turn WHERE review_at IS NOT NULL) <= $1::bigint,
        CASE WHEN (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL THEN

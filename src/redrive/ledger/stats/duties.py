@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.ledger.lifecycle import turns
+from redrive.ledger.lifecycle.batch_watches import list_unarmed
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import replays
 from redrive.ledger.tables import destinations, schedules, tenant_schedules
@@ -73,11 +74,7 @@ def _tenant_schedules_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
 
 
 def _batches_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
-    has_running, has_failed = tx.rows(sql("batch_watch_any"))[0]
-    has_changed = (has_running and tx.rows(sql("batch_watch_ended"))) or (
-        has_failed and tx.rows(sql("batch_watch_resolved"))
-    )
-    return DutyDue(now) if has_changed else None
+    return DutyDue(now) if any(watch.has_changed for watch in list_unarmed(tx)) else None
 
 
 def _imports_due(tx: Tx, now: int, served: Served) -> DutyDue | None:

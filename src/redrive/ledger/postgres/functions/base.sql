@@ -45,6 +45,18 @@ BEGIN
 END
 $$;
 
+-- Disarm the watches on a delivery that has changed, so that a worker examines their batches. This is SECURITY DEFINER
+-- so that a role which finishes or replaces jobs needs no privilege on batches.
+CREATE OR REPLACE FUNCTION {schema}.signal_batches() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  IF TG_TABLE_SCHEMA = '{schema}' THEN  -- any role can attach this function to a table of its own
+    UPDATE {schema}.batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
 -- Allow items to be added to a replay only while its plan is being created.
 CREATE OR REPLACE FUNCTION {schema}.redrive_is_frozen() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
