@@ -8,8 +8,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from redrive.config.alert_target import parse_alert_target
-from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
@@ -17,6 +15,7 @@ from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -36,6 +35,8 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
+    from redrive.config import alert_target
+    from redrive.config import limits as limit_settings
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
@@ -61,6 +62,9 @@ if TYPE_CHECKING:
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.publish import Event
+else:
+    alert_target = DeferredModule("redrive.config.alert_target")
+    limit_settings = DeferredModule("redrive.config.limits")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
@@ -145,10 +149,12 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
         self.mechanism = check_mechanism(mechanism)
-        self.alerts = None if alerts is None else parse_alert_target(alerts)
+        self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
-        self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
+        self.configured_limits: Mapping[Gate, Limit] | None = (
+            None if limits is None else limit_settings.validate_limits(limits)
+        )
         self.recovery = RecoveryRules.parse(recovery or {})
         self._address_policy = address_policy
         self.check_schemas = check_schemas

@@ -9,7 +9,7 @@ a header or a response body.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
@@ -18,7 +18,8 @@ from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import IMPORT_CATEGORIES, Flag
-from redrive.domain.stack import ExceptionTrace, StackFrame, decode_stack
+from redrive.domain.stack import ExceptionTrace, decode_stack
+from redrive.ledger.record_base import Record as Record
 from redrive.ledger.times import format_iso as format_iso
 from redrive.ledger.times import format_span as format_span
 from redrive.ledger.times import format_whole_seconds as format_whole_seconds
@@ -32,31 +33,6 @@ def flag_words(flags: int) -> tuple[str, ...]:
 def hold_word(hold: int) -> str | None:
     """Return the name of a hold reason, or None if the delivery is not held."""
     return None if hold == HoldReason.NONE else HoldReason(hold).name.lower()
-
-
-def _to_json_value(name: str, value: Any) -> Any:
-    if isinstance(value, Record):
-        return value.as_dict()
-    if isinstance(value, StackFrame):
-        return asdict(value)
-    if isinstance(value, ExceptionTrace):
-        frames = [asdict(frame) for frame in value.frames]
-        return {"error": value.error, "frames": frames, "relation": value.relation.value}
-    if isinstance(value, tuple):
-        return [_to_json_value("", item) for item in value]
-    if isinstance(value, int) and not isinstance(value, bool) and (name == "at" or name.endswith("_at")):
-        return format_iso(value)
-    return value
-
-
-class Record:
-    """Base class for records that can be serialized as JSON."""
-
-    __slots__ = ()
-
-    def as_dict(self) -> dict[str, Any]:
-        """Return the record as a JSON-serializable dictionary, with timestamps in ISO 8601."""
-        return {f.name: _to_json_value(f.name, getattr(self, f.name)) for f in fields(self)}  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True, slots=True)

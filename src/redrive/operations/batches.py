@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from redrive.access import lookup
 from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import Role, can_access
 from redrive.domain.delivery import Disposition
@@ -15,12 +14,18 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.batches import Awaits, advance, watch
-from redrive.ledger.records import Record
+from redrive.ledger.record_base import Record
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import batches
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.batches import BatchMember, BatchRow, BatchView, MemberResult
 from redrive.ledger.tx import Tx
+from redrive.process.deferred_import import DeferredModule
+
+if TYPE_CHECKING:
+    from redrive.access import lookup
+else:
+    lookup = DeferredModule("redrive.access.lookup")
 
 MEMBER_STATES: Final = {state.label: state for state in Disposition}
 _MAX_PAGE: Final = 1000

@@ -7,12 +7,16 @@ from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.outcome import Outcome
-from redrive.ledger.lifecycle.close import completion_operation, recorded_outcome
-from redrive.ledger.limits import gates
 from redrive.ledger.tx import Tx
+from redrive.process.deferred_import import DeferredModule
 
 if TYPE_CHECKING:
     from redrive.ledger.base import Ledger
+    from redrive.ledger.lifecycle import close
+    from redrive.ledger.limits import gates
+else:
+    close = DeferredModule("redrive.ledger.lifecycle.close")
+    gates = DeferredModule("redrive.ledger.limits.gates")
 
 
 class JobLedger:
@@ -32,7 +36,7 @@ class JobLedger:
 
     async def was_closed(self, lease: Lease) -> bool:
         """Return whether the attempt's outcome was committed."""
-        return await self._ledger().read(lambda tx: recorded_outcome(tx, lease_key(lease)) is not None)
+        return await self._ledger().read(lambda tx: close.recorded_outcome(tx, lease_key(lease)) is not None)
 
     def stopped(self, lease: Lease) -> bool:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
@@ -45,4 +49,4 @@ class JobLedger:
         """Return the transaction callback that records the outcome and duration of the leased attempt."""
         ledger = self._ledger()
         duration_us = max(0, ledger.estimate() - lease.started_at)
-        return completion_operation(lease, outcome, self._random(), duration_us)
+        return close.completion_operation(lease, outcome, self._random(), duration_us)

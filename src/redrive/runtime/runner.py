@@ -21,6 +21,7 @@ from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.migrate import check_running
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
+from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.process.unix import require_unix
@@ -160,6 +161,7 @@ async def work(
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
     """
+    import_deferred_modules()
     enable_logs()
     select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.tasks.decorators import accepts, may_inject
+from redrive.tasks.scalar_codec import ScalarCodec, create_codec, require_pydantic
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
@@ -179,7 +180,7 @@ class Arguments:
         return self.signature if len(stored) == len(self._parameters) else self.signature.replace(parameters=stored)
 
     @cached_property
-    def _codecs(self) -> dict[str, Codec]:
+    def _codecs(self) -> dict[str, Codec | ScalarCodec]:
         try:
             return self._build_codecs(injected_if=(ConfigError, NameError))
         except NameError as exc:
@@ -188,14 +189,13 @@ class Arguments:
                 hint="import or define the type at module level, outside if TYPE_CHECKING",
             ) from None
 
-    def _build_codecs(self, injected_if: tuple[type[Exception], ...]) -> dict[str, Codec]:
+    def _build_codecs(self, injected_if: tuple[type[Exception], ...]) -> dict[str, Codec | ScalarCodec]:
         """Build each parameter's codec. ``injected_if`` lists the errors that leave a parameter to a decorator."""
-        from redrive.tasks.codec import Codec
-
-        codecs = {_ARGS: Codec("args", list[Any])} if self._may_inject else {}
+        require_pydantic()
+        codecs = {_ARGS: create_codec("args", list[Any])} if self._may_inject else {}
         for member, parameter in self._parameters.items():
             with contextlib.suppress(*(injected_if if self._may_inject and parameter.kind not in _VARIADIC else ())):
-                codecs[member] = Codec(parameter.name, self._stored_type(parameter))
+                codecs[member] = create_codec(parameter.name, self._stored_type(parameter))
         return codecs
 
     def _stored_type(self, parameter: Parameter) -> Any:

@@ -14,13 +14,18 @@ from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
 from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, Progress, RunningWorker, SchemaMigration
-from redrive.ledger.postgres import install, migration_runner
+from redrive.ledger.postgres import install
 from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
-from redrive.ledger.postgres.migration_plan import MigrationPlan
 from redrive.ledger.postgres.statements import get_statement
+from redrive.process.deferred_import import DeferredModule
 
 if TYPE_CHECKING:
     import psycopg
+
+    from redrive.ledger.postgres import migration_plan, migration_runner
+else:
+    migration_plan = DeferredModule("redrive.ledger.postgres.migration_plan")
+    migration_runner = DeferredModule("redrive.ledger.postgres.migration_runner")
 
 PACKAGE: Final = "redrive.ledger.postgres"
 MIN_SERVER_VERSION: Final = 13
@@ -82,7 +87,7 @@ def apply(
         LedgerBusy: A lock was not acquired in time.
     """
 
-    def make_plan() -> MigrationPlan:
+    def make_plan() -> migration_plan.MigrationPlan:
         return replace(_plan(conn, url, environment, finish=finish, force=force), now=now)
 
     with translate_errors(url.where):
@@ -137,10 +142,12 @@ def script(
 
 def _plan(
     conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, *, finish: bool, force: bool
-) -> MigrationPlan:
+) -> migration_plan.MigrationPlan:
     """Check that this release may migrate the ledger, and return what remains to be done."""
     state = _read_state(conn, url)
-    plan = MigrationPlan(url, environment, migrations(), LOCK_WAIT_S, MIGRATION_LOCK_WAIT_S, has_schema=state.exists)
+    plan = migration_plan.MigrationPlan(
+        url, environment, migrations(), LOCK_WAIT_S, MIGRATION_LOCK_WAIT_S, has_schema=state.exists
+    )
     if not _is_ledger(state, url):
         return plan
     check_environment(conn, url, environment)
@@ -177,7 +184,7 @@ def _claim_functions(conn: psycopg.Connection[Any], url: PostgresUrl, now: int |
             conn.execute(get_statement("migration_functions_claim", url.schema).dollar, params)
 
 
-def _refuse_published(conn: psycopg.Connection[Any], plan: MigrationPlan, server: ServerInfo) -> None:
+def _refuse_published(conn: psycopg.Connection[Any], plan: migration_plan.MigrationPlan, server: ServerInfo) -> None:
     """Refuse to change published tables: a subscriber stops at the first row for a table or column that it lacks."""
     if plan.migrations[-1].version == install.ROW:
         return

@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 from redrive.domain.actor import Actor
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import MAX_NAME, check_label, check_reason
-from redrive.ledger.records import Record
+from redrive.ledger.record_base import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit_tenants import attribution, infer_tenant
 from redrive.ledger.tx import Tx

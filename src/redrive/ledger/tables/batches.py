@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
 from redrive.errors import NotFound, ResultUnavailable
-from redrive.ledger.records import Record
+from redrive.ledger.record_base import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 

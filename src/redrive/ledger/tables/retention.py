@@ -19,7 +19,7 @@ from redrive.domain.options import errors_at, option, optional, options_of, read
 from redrive.domain.units import DAY, HOUR, duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError
-from redrive.ledger.records import Record
+from redrive.ledger.record_base import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 

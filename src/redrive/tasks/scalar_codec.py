@@ -1,0 +1,71 @@
+"""Task arguments that JSON stores unchanged. They skip pydantic, which takes as long to import as redrive does."""
+
+from __future__ import annotations
+
+import math
+from functools import cached_property
+from importlib import import_module
+from importlib.util import find_spec
+from types import NoneType, UnionType
+from typing import TYPE_CHECKING, Any, Final, Union, get_args, get_origin
+
+from redrive.process.deferred_import import defer_import
+
+if TYPE_CHECKING:
+    from redrive.tasks.codec import Codec
+
+_CODEC_MODULE: Final = "redrive.tasks.codec"
+_SCALARS: Final = (int, str, bool, float, NoneType)
+
+
+class ScalarCodec:
+    """Behaves as a :class:`Codec`, but creates one only for a value that needs conversion or may be invalid."""
+
+    def __init__(self, name: str, annotation: Any, types: tuple[type, ...]) -> None:
+        self._name = name
+        self._annotation = annotation
+        self._types = types
+
+    def dump_tagged(self, value: Any) -> tuple[Any, Any]:
+        """Return a value's JSON form and its type tags."""
+        return (value, None) if self._is_stored_unchanged(value) else self._codec.dump_tagged(value)
+
+    def load(self, stored: Any, tags: Any = None) -> Any:
+        """Restore a value from its JSON form."""
+        return stored if tags is None and self._is_stored_unchanged(stored) else self._codec.load(stored, tags)
+
+    def _is_stored_unchanged(self, value: Any) -> bool:
+        if type(value) not in self._types:
+            return False
+        if isinstance(value, int):
+            return value.bit_length() < 64
+        if isinstance(value, str):
+            return value.isascii() or value.isprintable()  # excludes lone surrogates
+        return value is None or math.isfinite(value)
+
+    @cached_property
+    def _codec(self) -> Codec:
+        return _pydantic_codec(self._name, self._annotation)
+
+
+def require_pydantic() -> None:
+    """Raise :class:`ConfigError` unless pydantic 2 is installed, and defer its import."""
+    if not (find_spec("pydantic") and find_spec("pydantic_core")):
+        import_module(_CODEC_MODULE)  # raises the error that names the extra
+    defer_import(_CODEC_MODULE)
+
+
+def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
+    """Return the codec of a parameter. Raises the errors of :class:`Codec`."""
+    if annotation in (Any, Any | None):
+        return ScalarCodec(name, annotation, _SCALARS)
+    types = get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
+    if all(member in _SCALARS for member in types):
+        return ScalarCodec(name, annotation, types)
+    return _pydantic_codec(name, annotation)
+
+
+def _pydantic_codec(name: str, annotation: Any) -> Codec:
+    from redrive.tasks.codec import Codec
+
+    return Codec(name, annotation)
