@@ -98,6 +98,10 @@ def state_statements(files: Iterable[Path]) -> set[str]:
         statements += zip(parts[1::2], (COMMENT.sub("", part) for part in parts[2::2]), strict=True)
         parts = FUNCTION.split(COMMENT.sub("", text))
         bodies += zip(parts[2::4], parts[4::4], strict=True)
+    bodies = [
+        (name, body + "".join(text for reference, text in statements if f"{{statement {reference}(" in body))
+        for name, body in bodies
+    ]
     writing_functions: set[str] = set()
 
     def writers(definitions: list[tuple[str, str]]) -> set[str]:

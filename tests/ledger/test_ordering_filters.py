@@ -47,7 +47,10 @@ def rig(request, tmp_path) -> Iterator[ConsoleRig]:
             job = rig.app.enqueue("job", key=key, policy=Policy(), allow_unknown=True, **{"tenant": "acme", **options})
             rig.ids[key] = job.delivery_id
         rig.app.ledger.transact_sync(turns.advance)
-        assert rig.work(REFUSED) == 4
+        leases = rig.desk.reserve(len(JOBS))
+        assert len(leases) == 4
+        for lease in leases:
+            rig.desk.end(lease, REFUSED)
         yield rig
 
 

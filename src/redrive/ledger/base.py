@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
 from redrive.domain.ports import RenewalResult, WorkLedger
+from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation, Tx
 
 T = TypeVar("T")
@@ -63,6 +64,7 @@ class Ledger(WorkLedger, Protocol):
     """A ledger connection, safe to use from any thread or event loop. Each write is one durable transaction."""
 
     environment: str
+    turn_reviews: ReviewRequests
 
     @property
     def where(self) -> str:
@@ -160,6 +162,10 @@ class Ledger(WorkLedger, Protocol):
 
     def announce(self) -> None:
         """Wake the workers, because a committed transaction has made deliveries claimable."""
+        ...
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        """Run ``lifecycle.turns.advance`` if any key needs a review, and announce the deliveries that it unblocks."""
         ...
 
     def check_structure(self) -> list[str]:

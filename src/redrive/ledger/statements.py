@@ -23,6 +23,7 @@ _HEADING: Final = re.compile(r"^-- name: (\w+)(?: \((postgres|sqlite)\))?\n", re
 _COMMENT: Final = re.compile(r"--[^\n]*")
 _CAST: Final = re.compile(r"::\w+(?:\[\])?")
 _LOCK: Final = re.compile(r"FOR UPDATE(?: OF \w+)?(?: SKIP LOCKED)?")
+_UNNEST: Final = re.compile(r"unnest\((\$\d+)\) AS (\w+) \(value\)")
 _NUMBERED: Final = re.compile(r"\$(\d+)")
 
 
@@ -69,7 +70,8 @@ def _for_sqlite(text: str) -> str:
     """Translate a statement to SQLite, which needs no collation (it compares bytes) or row locks (one writer)."""
     text = text.replace("{schema}.", "").replace(' COLLATE "C"', "")
     text = text.replace("greatest(", "max(").replace("least(", "min(")
-    return _NUMBERED.sub(r"?\1", _LOCK.sub("", _CAST.sub("", text)))
+    text = _UNNEST.sub(r"json_each(\1) AS \2", _CAST.sub("", text)).replace("= ANY (ARRAY(", "IN (SELECT * FROM (")
+    return _NUMBERED.sub(r"?\1", _LOCK.sub("", text))
 
 
 def ledger_now(tx: Tx, estimate: int) -> int:

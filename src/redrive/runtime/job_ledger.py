@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.outcome import Outcome
+from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.deferred_import import DeferredModule
+from redrive.process.threads import to_daemon_thread
 
 if TYPE_CHECKING:
     from redrive.ledger.base import Ledger
@@ -35,8 +37,15 @@ class JobLedger:
         return await self._ledger().run_in_async(connection, self._close_operation(lease, outcome))
 
     async def was_closed(self, lease: Lease) -> bool:
-        """Return whether the attempt's outcome was committed."""
-        return await self._ledger().read(lambda tx: close.recorded_outcome(tx, lease_key(lease)) is not None)
+        """Return whether the attempt's outcome was committed. If so, ask for its lock or sequence to be passed on."""
+        ledger = self._ledger()
+        rows = await ledger.read(lambda tx: tx.rows(sql("attempt_is_ordered"), lease_key(lease)))
+        if any(is_ordered for (is_ordered,) in rows):
+            if ledger.turn_reviews.has_subscribers:
+                ledger.turn_reviews.request()
+            else:
+                await to_daemon_thread(ledger.announce)
+        return bool(rows)
 
     def stopped(self, lease: Lease) -> bool:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""

@@ -1,95 +1,95 @@
-"""The duty that unblocks the next delivery of each lock and sequence."""
+"""The duty that advances locks and sequences after changes other than outcomes, which pass their turns on directly."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
-import time
-from collections.abc import Collection
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from redrive.domain.units import SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.stats.duties import DutyKind
-from redrive.process.threads import to_daemon_thread
 from redrive.worker.duties import Duty
 from redrive.worker.maintenance import DutyResult
 
 IDLE_POLL_S: Final = 2.0
-"""Average seconds between checks while no lock or sequence has changed recently."""
-_IDLE_GAP_S: Final = 0.25
-"""Minimum seconds between those checks, which keeps them cheap beside unordered work."""
-_ACTIVE_S: Final = 30.0
-"""Seconds after a change for which the ledger is checked more often."""
-_ACTIVE_POLL_S: Final = 0.1
-_ACTIVE_GAP_S: Final = 0.002
-"""Seconds after a check that found nothing. Doubles up to ``_ACTIVE_POLL_S`` while only unordered work finishes."""
-_GATHER_S: Final = 0.01
-"""Seconds between batches of at least ``_GATHER_FROM`` keys, so that a backlog advances in few transactions."""
-_GATHER_FROM: Final = 50
+"""Average seconds between runs where no signal replaces them: on SQLite and in a relay."""
+_MIN_GAP_S: Final = 0.002
+_MAX_GAP_S: Final = 0.25
+_CONTENDED_S: Final = 0.01
+"""Seconds before the next run while another transaction is advancing turns."""
 
 
 class TurnKeeper(Duty):
-    """Advances turns after enqueues and outcomes, and polls for changes that were not announced."""
+    """Advances turns when the ledger requests it, when an offer ends, and after activity that may concern them."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._changed = asyncio.Event()
         self._changed.set()  # deliveries may have been enqueued while no worker was running
         super().__init__(DutyKind.TURNS, IDLE_POLL_S, signal=WorkSignal.ORDERING, urgent=self._changed)
         self._ledger = ledger
-        self._active_until = -math.inf
-        self._gap_s = _ACTIVE_GAP_S
+        self._gap_s = _MAX_GAP_S
+        """Seconds between the runs that activity triggers. Doubles after each run without progress."""
+        self._ran_at = -math.inf
+        self._timer: asyncio.TimerHandle | None = None
+        self._unsubscribe: Callable[[], None] | None = None
         self._expedited: set[tuple[int, int, int]] = set()
         """The offers of locks that the idle worker has reviewed early since its last attempt."""
 
     def on_new_work(self) -> None:
-        """Check the ledger soon, because there may be new work."""
-        self._changed.set()
+        """Run soon, because the new work may have a lock or sequence."""
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_at(self._ran_at + self._gap_s, self._changed.set)
 
     def on_outcomes(self) -> None:
-        """Check the ledger soon, because attempts have ended."""
+        """Run soon, because a busy worker does not poll for new work that was not announced."""
         self._expedited.clear()
-        self._changed.set()
+        self.on_new_work()
 
     async def _run(self, final: bool) -> DutyResult:
-        result = await self._advance()
+        loop = asyncio.get_running_loop()
+        if self._unsubscribe is None:
+            self._unsubscribe = self._ledger.turn_reviews.subscribe(partial(self._on_request, loop))
+        self._cancel_timer()
+        self._ran_at = loop.time()
+        result = await self._ledger.advance_turns()
         if final:  # the worker must first try to start any holder that was unblocked since its last check
             return DutyResult(self.has_worked or bool(result.unblocked) or await self._expedite(result))
-        return DutyResult(bool(result.unblocked), *self._pace(result))
+        self._gap_s = _MIN_GAP_S if result.reviewed else min(2 * self._gap_s, _MAX_GAP_S)
+        return DutyResult(bool(result.unblocked), again_s=self._next_run_s(result))
+
+    async def _close(self) -> None:
+        self._cancel_timer()
+        if self._unsubscribe is not None:
+            self._unsubscribe()
+            self._unsubscribe = None
+
+    def _on_request(self, loop: asyncio.AbstractEventLoop) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has closed
+            loop.call_soon_threadsafe(self._changed.set)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _next_run_s(self, result: turns.AdvanceResult) -> float | None:
+        """Return the seconds until a key needs a review, or None if none will soon."""
+        if result.is_contended:
+            return _CONTENDED_S
+        wait_us = math.inf if result.review_at is None else result.review_at - self._ledger.estimate()
+        return max(self._gap_s, wait_us / SECOND) if wait_us <= turns.OFFER_US else None
 
     async def _expedite(self, result: turns.AdvanceResult) -> bool:
         """End the offers of locks whose holders this idle worker cannot start, and return whether it should stay."""
         offers = set(await self._ledger.read(turns.offered_locks)) - self._expedited
-        if offers and not (result := await self._advance({key_id for key_id, *_ in offers})).is_contended:
-            self._expedited |= offers
+        if offers:
+            result = await self._ledger.advance_turns({key_id for key_id, *_ in offers})
+            if not result.is_contended:
+                self._expedited |= offers
         return bool(result.unblocked or result.is_contended or result.reviewed)
-
-    def _pace(self, result: turns.AdvanceResult) -> tuple[float, float | None]:
-        """Return the seconds to rest after a check, and the longest wait after that for a change."""
-        if time.monotonic() >= self._active_until:
-            return _IDLE_GAP_S, None
-        if result.reviewed:
-            self._gap_s = _ACTIVE_GAP_S
-        if result.reviewed >= turns.BATCH_SIZE:
-            return 0.0, 0.0
-        if result.reviewed >= _GATHER_FROM or result.is_contended:
-            return _GATHER_S, 0.0
-        if result.reviewed:
-            return 0.0, _ACTIVE_POLL_S
-        rest_s, self._gap_s = self._gap_s, min(2 * self._gap_s, _ACTIVE_POLL_S)
-        return rest_s, _ACTIVE_POLL_S
-
-    def _is_due(self) -> bool:
-        return self._ledger.peek_sync(lambda tx: turns.is_due(tx, self._ledger.estimate()))
-
-    async def _advance(self, expedited: Collection[int] = ()) -> turns.AdvanceResult:
-        """Review one batch of keys, if any needs it."""
-        ledger = self._ledger
-        if not expedited and not await to_daemon_thread(self._is_due):
-            return turns.AdvanceResult(0, 0)
-        self._active_until = time.monotonic() + _ACTIVE_S
-        result = await ledger.transact(lambda tx, now: turns.advance(tx, now, expedited), "turns")
-        if result.unblocked:
-            ledger.announce()
-        return result

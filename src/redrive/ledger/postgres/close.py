@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import enum
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, CompletionStatus, LeaseKey, lease_key
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.domain.stack import stack_id
-from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
+from redrive.ledger.lifecycle import turns
+from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PostgresTx
@@ -19,7 +21,25 @@ from redrive.ledger.tables.stacks import store_stacks
 
 _DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
 _SUCCESS_COLUMNS: Final = attrgetter("seq", "fence", "generation", "attempt", "started_at", "deferrals", "duration_us")
+_RESULT: Final = attrgetter("outcome.result")
+_MAX_RESULTS_LENGTH: Final = 16 << 20
+"""Characters of return values per statement, well below PostgreSQL's limit of 1 GB per message."""
 Group = tuple[OutcomeKind, str, int | None, int]
+
+
+class Handover(enum.IntFlag):
+    """The result of passing on the locks and sequences of recorded outcomes."""
+
+    TO_THIS_WORKER = 1
+    """Deliveries were unblocked, and the worker has just finished as many of the same handlers."""
+    TO_ANY_WORKER = 2
+    """Deliveries were unblocked that may need another worker."""
+    UNFINISHED = 4
+    """Keys still need a review, because of their number or another transaction's locks."""
+
+
+OnHandover = Callable[[int], None]
+"""Callback that receives a statement's :class:`Handover` flags, possibly before the commit."""
 
 
 def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[AttemptCompletion]]:
@@ -40,24 +60,51 @@ def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[A
     return groups
 
 
-def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[AttemptCompletion]) -> set[LeaseKey]:
+def split_by_result_size(closings: Sequence[AttemptCompletion]) -> list[Sequence[AttemptCompletion]]:
+    """Split a group into parts whose return values fit into one statement."""
+    length = sum(len(result.json or "") for result in filter(None, map(_RESULT, closings)))
+    if length <= _MAX_RESULTS_LENGTH or len(closings) == 1:
+        return [closings]
+    middle = len(closings) // 2
+    return split_by_result_size(closings[:middle]) + split_by_result_size(closings[middle:])
+
+
+def close_group(
+    tx: PostgresTx,
+    worker: int,
+    group: Group,
+    closings: Sequence[AttemptCompletion],
+    on_handover: OnHandover = lambda flags: None,
+) -> set[LeaseKey]:
     """Record one group of successes whose leases are still valid. Return the keys of the leases recorded."""
     kind, category, status, flags = group
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
-    ((recorded_seqs,),) = tx.rows(
+    outcome = (str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind]))
+    ((recorded_seqs, handover),) = tx.rows(
         sql("close_successes"),
-        (worker, *map(array_literal, columns), str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
+        (worker, *map(array_literal, columns), *outcome, turns.BATCH_SIZE, turns.OFFER_US, _encode_results(closings)),
     )
+    on_handover(handover)
     if len(recorded_seqs) == len(closings):
-        store_results(tx, closings)
         return set(zip(columns[0], columns[1], columns[4], strict=True))
     recorded_set = set(recorded_seqs)
-    store_results(tx, (c for c in closings if c.seq in recorded_set))
     return {lease_key(c) for c in closings if c.seq in recorded_set}
 
 
+def _encode_results(closings: Sequence[AttemptCompletion]) -> str | None:
+    """Encode the attempts' return values for ``store_results_1``, or return None if there are none."""
+    if not any(map(_RESULT, closings)):
+        return None
+    rows = [(c.seq, result.json, result.omitted) for c in closings if (result := c.outcome.result)]
+    return json.dumps(rows, ensure_ascii=False)
+
+
 def close_failures(
-    tx: PostgresTx, worker: int, verdict: FailureBatchKey, failures: Sequence[Failure]
+    tx: PostgresTx,
+    worker: int,
+    verdict: FailureBatchKey,
+    failures: Sequence[Failure],
+    on_handover: OnHandover = lambda flags: None,
 ) -> tuple[list[AttemptCompletion], int]:
     """Record one batch of failures. Return those that passed the statement's checks, and the ledger's time."""
     numbers = [
@@ -74,7 +121,8 @@ def close_failures(
         *verdict,
         stack_id(verdict.stack),
     )
-    ((seqs, now),) = tx.rows(sql("close_failures"), params)
+    ((seqs, now, handover),) = tx.rows(sql("close_failures"), (*params, turns.BATCH_SIZE, turns.OFFER_US))
+    on_handover(handover)
     recorded_seqs = set(seqs)
     return [completion for completion, _ in failures if completion.seq in recorded_seqs], now
 

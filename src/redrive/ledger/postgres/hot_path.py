@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import time
-from collections.abc import Callable, Sequence
-from operator import attrgetter, itemgetter
+from collections.abc import Callable, Collection, Sequence
+from functools import reduce
+from operator import itemgetter, or_
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
@@ -14,10 +15,11 @@ from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, 
 from redrive.domain.outcome import SUCCESS
 from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, ignore_grant
 from redrive.errors import LedgerUnavailable, RedriveError
-from redrive.ledger.lifecycle import failure_batches
+from redrive.ledger.lifecycle import failure_batches, turns
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres import close as bulk_close
+from redrive.ledger.postgres.close import Handover, OnHandover
 from redrive.ledger.postgres.connect import get_sqlstate, was_refused
 from redrive.ledger.postgres.connections import DedicatedThread
 from redrive.ledger.postgres.notify import Notifier
@@ -28,6 +30,8 @@ from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.turn_reviews import AdvanceResult
+from redrive.ledger.tx import Row
 from redrive.process.threads import to_daemon_thread
 
 if TYPE_CHECKING:
@@ -44,7 +48,6 @@ After ``MAX_LOCK_RETRIES`` tries, the worker retries later.
 """
 LOCK_NOT_AVAILABLE: Final = "55P03"
 _LEASE_COLUMNS: Final = itemgetter(*range(23), 24)
-_RESULT: Final = attrgetter("outcome.result")
 _STARTED_AT: Final = itemgetter(11)
 
 
@@ -222,15 +225,17 @@ class HotPath:
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         """Record attempt outcomes in bulk where possible, then the rest one by one, retrying locked deliveries."""
+        handovers: set[int] = set()
 
         def work(conn: psycopg.Connection[Any], is_retry: bool) -> list[CompletionStatus]:
             recorded_keys: set[LeaseKey] = set()
             for group, members in bulk_close.group_successes(closings).items():
-                recorded_keys |= self._record_successes(conn, worker, group, members)
+                for part in bulk_close.split_by_result_size(members):
+                    recorded_keys |= self._record_successes(conn, worker, group, part, handovers.add)
             if len(recorded_keys) < len(closings):
                 self._load_policies(conn, closings)
                 for batch_key, failures in failure_batches.group_failures(closings).items():
-                    recorded_keys |= self._record_failures(conn, worker, batch_key, failures)
+                    recorded_keys |= self._record_failures(conn, worker, batch_key, failures, handovers.add)
             if len(recorded_keys) == len(closings):
                 return [CompletionStatus.APPLIED] * len(closings)
             results = []
@@ -244,21 +249,51 @@ class HotPath:
                     break
                 if round_number:  # another transaction has locked them, usually briefly
                     time.sleep(LOCK_RETRY_DELAY_S)
-                retry_results = self._record_individually(conn, worker, [closings[index] for index in pending_indexes])
+                pending = [closings[index] for index in pending_indexes]
+                retry_results = self._record_individually(conn, worker, pending, handovers.add)
                 for index, status in zip(pending_indexes, retry_results, strict=True):
                     results[index] = status
             return results
 
-        return await self._outcome_thread.run(work)
+        statuses = await self._outcome_thread.run(work)
+        if any(handovers):
+            await self._announce_handover(Handover(reduce(or_, handovers)))
+        return statuses
+
+    async def _announce_handover(self, handover: Handover) -> None:
+        """Wake the workers that can start the unblocked deliveries, and the duty that reviews the remaining keys."""
+        reviews = self._notifier.turn_reviews
+        if Handover.UNFINISHED in handover:
+            reviews.request()
+        # A process without that duty waits on a broker, or runs only isolated jobs.
+        if Handover.TO_ANY_WORKER in handover or not reviews.has_subscribers:
+            await to_daemon_thread(self._notifier.notify_all)
+        elif Handover.TO_THIS_WORKER in handover:
+            self._notifier.notify_local()
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        """Review a batch of locks and sequences, in the outcomes' thread so that the two never compete."""
+
+        def work(conn: psycopg.Connection[Any], is_retry: bool) -> AdvanceResult:
+            return self._statement(conn, "turns", lambda tx: turns.advance(tx, self._estimate(), expedited))
+
+        result = await self._outcome_thread.run(work)
+        if result.unblocked:
+            await to_daemon_thread(self._notifier.notify_all)
+        return result
 
     def _record_successes(
-        self, conn: psycopg.Connection[Any], worker: int, group: bulk_close.Group, members: Sequence[AttemptCompletion]
+        self,
+        conn: psycopg.Connection[Any],
+        worker: int,
+        group: bulk_close.Group,
+        members: Sequence[AttemptCompletion],
+        on_handover: OnHandover,
     ) -> set[LeaseKey]:
         """Record identical successful outcomes in bulk. Return the leases recorded, or none after a lock timeout."""
-        has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
             return self._statement(
-                conn, "close", lambda tx: bulk_close.close_group(tx, worker, group, members), framed=has_results
+                conn, "close", lambda tx: bulk_close.close_group(tx, worker, group, members, on_handover)
             )
         except Exception as exc:
             if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
@@ -273,7 +308,12 @@ class HotPath:
                 policies.load_policy(tx, version)
 
     def _record_failures(
-        self, conn: psycopg.Connection[Any], worker: int, batch_key: FailureBatchKey, failures: Sequence[Failure]
+        self,
+        conn: psycopg.Connection[Any],
+        worker: int,
+        batch_key: FailureBatchKey,
+        failures: Sequence[Failure],
+        on_handover: OnHandover,
     ) -> set[LeaseKey]:
         """Record similar failures in bulk. Return the leases recorded, or none after a lock timeout.
 
@@ -281,7 +321,7 @@ class HotPath:
         """
         try:
             recorded, now = self._statement(
-                conn, "close", lambda tx: bulk_close.close_failures(tx, worker, batch_key, failures)
+                conn, "close", lambda tx: bulk_close.close_failures(tx, worker, batch_key, failures, on_handover)
             )
         except Exception as exc:
             if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
@@ -292,18 +332,20 @@ class HotPath:
         return set(map(lease_key, recorded))
 
     def _record_individually(
-        self, conn: psycopg.Connection[Any], worker: int, closings: Sequence[AttemptCompletion]
+        self, conn: psycopg.Connection[Any], worker: int, closings: Sequence[AttemptCompletion], on_handover: OnHandover
     ) -> list[CompletionStatus]:
         """Record outcomes one by one in a single transaction (``framed``), pipelined unless a pooler is in use."""
 
-        def work(tx: PostgresTx) -> list[CompletionStatus]:
+        def work(tx: PostgresTx) -> tuple[list[CompletionStatus], Callable[[], list[Row]]]:
             now: int = tx.rows(sql("clock_read"))[0][0]
-            return bulk_close.close_rest(tx, now, worker, closings)
+            statuses = bulk_close.close_rest(tx, now, worker, closings)
+            params = (turns.BATCH_SIZE, turns.OFFER_US)
+            return statuses, PsycopgTx(conn, tx.schema).deferred_rows(sql("turns_hand_over"), params)
 
-        if self._url.pooled:
-            return self._statement(conn, "close", work, framed=True)
-        with conn.pipeline():
-            return self._statement(conn, "close", work, framed=True)
+        with contextlib.nullcontext() if self._url.pooled else conn.pipeline():
+            statuses, fetch_handover = self._statement(conn, "close", work, framed=True)
+        on_handover(fetch_handover()[0][0])
+        return statuses
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""

@@ -3,6 +3,9 @@
 All functions are installed together after the last migration, or on their own if only functions have changed. During a
 deploy, an older release must not overwrite a newer release's functions. Row 0 of the migration table therefore records
 the release that installed them, and their digest.
+
+In a function, ``{statement name(a, b)}`` stands for a named statement of ``ledger/sql`` with these expressions as its
+parameters. The expressions cannot contain commas or braces.
 """
 
 from __future__ import annotations
@@ -15,10 +18,12 @@ from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
 from redrive.ledger.migrate import SchemaMigration, is_older
-from redrive.ledger.statements import strip_comments
+from redrive.ledger.statements import load_statements, strip_comments
 
 ROW: Final = 0
 _BASE: Final = "base.sql"
+_STATEMENT: Final = re.compile(r"\{statement (\w+)\(([^{}]*)\)\}")
+_PARAMETER: Final = re.compile(r"\$(\d+)")
 _CREATED: Final = re.compile(r"^CREATE OR REPLACE FUNCTION \{schema\}\.(\w+)", re.MULTILINE)
 
 
@@ -38,7 +43,12 @@ def functions() -> tuple[str, str]:
         if entry.name.endswith(".sql")
     }
     base = texts.pop(_BASE)
-    return base, "\n".join(texts[name] for name in sorted(texts))
+    return base, _STATEMENT.sub(_expand_statement, "\n".join(texts[name] for name in sorted(texts)))
+
+
+def _expand_statement(reference: re.Match[str]) -> str:
+    text, arguments = strip_comments(load_statements("postgres")[reference[1]]), reference[2].split(",")
+    return _PARAMETER.sub(lambda parameter: f"({arguments[int(parameter[1]) - 1].strip()})", text)
 
 
 def digest() -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final, TypeVar
 
@@ -45,6 +45,7 @@ from redrive.ledger.postgres.transact import THREAD_COUNT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor
@@ -75,6 +76,7 @@ class PostgresLedger:
         """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(THREAD_COUNT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
+        self.turn_reviews = self._notifier.turn_reviews
         due_positions = ResumePositions(DUE_INTERVAL_S)
         self._poller = PollState(self._transactions, self._notifier, due_positions)
         self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
@@ -222,9 +224,7 @@ class PostgresLedger:
         return result
 
     def announce(self) -> None:
-        self._notifier.notify_local()
-        if self.url.notify:
-            self._notifier.notify_remote()
+        self._notifier.notify_all()
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` in the caller's transaction, after checking that it is on this ledger."""
@@ -323,6 +323,9 @@ class PostgresLedger:
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self._hot_path.close_attempts(worker, closings)
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        return await self._hot_path.advance_turns(expedited)
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""

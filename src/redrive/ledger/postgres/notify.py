@@ -14,6 +14,7 @@ from redrive.ledger.postgres.listen import Listener
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.turn_reviews import ReviewRequests
 
 if TYPE_CHECKING:
     import psycopg
@@ -32,6 +33,7 @@ class Notifier:
         self._closed = False
         self._own_pids: set[int] = set()
         """Backend PIDs of this process's own connections, whose notifications are ignored."""
+        self.turn_reviews = ReviewRequests()
         self.notification_count = 0
         """Number of notifications received from other processes."""
 
@@ -89,6 +91,12 @@ class Notifier:
                 worker()
             except Exception:  # the write is committed, so its caller must not see an error
                 _log.exception("could not notify a worker of new work")
+
+    def notify_all(self) -> None:
+        """Wake the workers of every process."""
+        self.notify_local()
+        if self._transactions.url.notify:
+            self.notify_remote()
 
     def register_sender(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""

@@ -31,6 +31,8 @@ class PollResult(NamedTuple):
     """The earliest time at which a lease expires or a delivery reaches its maximum age, if within a second."""
     dead_entries: int
     """The number of dead index entries passed in search of ``ends_at``."""
+    review_at: int | None = None
+    """When a lock or sequence next needs a review."""
 
 
 class PollState:
@@ -79,6 +81,8 @@ class PollState:
         poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
         self._transactions.observe(poll.now)
         self._last_poll = poll
+        if poll.review_at is not None and poll.review_at <= poll.now:
+            self._notifier.turn_reviews.request()
         if poll.ends_at is None or poll.ends_at > poll.now:
             if position is None:
                 self._expiry_positions.scanned(_ALL_ROUTES, poll.now, poll.dead_entries)

@@ -229,7 +229,8 @@ SELECT min(at) FROM (
 
 -- name: look (postgres)
 -- See look_2. $1 routes $2 after $3 ends from
-SELECT now_us, due_at, ends_at, dead_entries FROM {schema}.look_2($1::text::bigint[], $2::bigint, $3::bigint)
+SELECT now_us, due_at, ends_at, dead_entries, {schema}.next_turn_review_1()
+FROM {schema}.look_2($1::text::bigint[], $2::bigint, $3::bigint)
 
 -- name: outstanding (postgres)
 -- Whether a route has deliveries that are leased, or waiting and not held. Leases last at most an hour, so the index

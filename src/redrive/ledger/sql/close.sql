@@ -43,6 +43,11 @@ WHERE seq = $1::bigint AND fence = $2::bigint
 -- name: attempt_find
 SELECT outcome, started_at FROM {schema}.attempt WHERE seq = $1::bigint AND fence = $2::bigint
 
+-- name: attempt_is_ordered
+-- Whether a recorded attempt's delivery has a lock or sequence. $1 seq $2 fence $3 started_at
+SELECT (SELECT s.blocked_us IS NOT NULL FROM {schema}.delivery_state s WHERE s.seq = a.seq)
+FROM {schema}.attempt a WHERE a.seq = $1::bigint AND a.fence = $2::bigint AND a.started_at + 0 = $3::bigint
+
 -- name: attempt_span
 -- A generation's attempt count, first start, last end and delivery ID. $1 seq $2 generation
 SELECT count(*), min(started_at), max(ended_at), (SELECT delivery_id FROM {schema}.delivery WHERE seq = $1::bigint)
@@ -75,10 +80,12 @@ LIMIT 1
 SELECT 1 FROM transition WHERE seq = ?1 AND kind = ?2 AND fence = ?3 AND category IS ?4 LIMIT 1
 
 -- name: close_successes (postgres)
--- See close_2.
-SELECT {schema}.close_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
-                        $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
-                        $12::int, $13::int)
+-- See close_2 and hand_over_1. $16 null, or the return values as JSON [[seq, value, omitted], ...]
+SELECT CASE WHEN $16::text IS NULL THEN done ELSE {schema}.store_results_1(done, $16::text) END,
+       {schema}.hand_over_1($14::int, $15::bigint)
+FROM {schema}.close_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
+                      $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
+                      $12::int, $13::int) AS done
 
 -- name: success_attempts (sqlite)
 -- Insert attempt rows for successes whose leases are current and unexpired. Must run before success_states.

@@ -1,4 +1,4 @@
--- Locks and sequences. The migration "ordering" describes the tables, and lifecycle/turns.py the rules.
+-- Locks and sequences. The migration "ordering" describes the tables, and turns.sql the rule for turns.
 -- 30000000000000000 is domain.ordering.BLOCKED_OFFSET_US.
 
 -- name: order_candidates (postgres)
@@ -28,13 +28,8 @@ SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(va
        json_extract(value, '$[3]'), json_extract(value, '$[4]')
 FROM json_each(?1)
 
--- name: order_queue_add (postgres)
--- $1 JSON [[seq, key_id, place], ...]
-INSERT INTO {schema}.order_queue (seq, key_id, place)
-SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint FROM jsonb_array_elements($1::text::jsonb) j
-ON CONFLICT DO NOTHING
-
 -- name: order_queue_add (sqlite)
+-- $1 JSON [[seq, key_id, place], ...]
 INSERT INTO order_queue (seq, key_id, place)
 SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?1)
 WHERE true ON CONFLICT DO NOTHING
@@ -53,19 +48,6 @@ SET deadline_at = deadline_at + ($2::bigint - greatest(blocked_at, available_at)
     blocked_us = blocked_us + ($2::bigint - greatest(blocked_at, available_at)), blocked_at = $2::bigint
 WHERE seq = $1::bigint AND blocked_at < $2::bigint AND available_at + 0 < $2::bigint
 
--- name: order_due
--- Whether any key's turn needs a review. $1 now
-SELECT (SELECT min(wakeup) FROM {schema}.order_wakeup) IS NOT NULL
-    OR coalesce((SELECT min(review_at) FROM {schema}.order_turn WHERE review_at IS NOT NULL) <= $1::bigint, false)
-
--- name: order_begin (postgres)
--- Try to become the only transaction that changes turns. The timeout limits the delay if its worker freezes.
-SELECT pg_try_advisory_xact_lock('{schema}.order_turn'::regclass::oid::int, 0),
-       {schema}.set_local_1('idle_in_transaction_session_timeout', '10s')
-
--- name: order_begin (sqlite)
-SELECT 1
-
 -- name: order_pause (postgres)
 -- Wait for the transaction that is changing turns, and keep the next one from starting.
 SELECT 1 FROM pg_advisory_xact_lock_shared('{schema}.order_turn'::regclass::oid::int, 0),
@@ -74,13 +56,8 @@ SELECT 1 FROM pg_advisory_xact_lock_shared('{schema}.order_turn'::regclass::oid:
 -- name: order_pause (sqlite)
 SELECT 1
 
--- name: order_wakeups_take (postgres)
--- Delete the oldest wake-ups and return their keys. $1 limit
-DELETE FROM {schema}.order_wakeup
-WHERE ctid = ANY (ARRAY(SELECT ctid FROM {schema}.order_wakeup ORDER BY wakeup LIMIT $1::bigint))
-RETURNING key_id
-
 -- name: order_wakeups_take (sqlite)
+-- Delete the oldest wake-ups and return their keys. $1 limit
 DELETE FROM order_wakeup WHERE wakeup IN (SELECT wakeup FROM order_wakeup ORDER BY wakeup LIMIT ?1) RETURNING key_id
 
 -- name: order_reviews
@@ -89,146 +66,6 @@ SELECT t.key_id, (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = t.s
        (SELECT s.route FROM {schema}.delivery_state s WHERE s.seq = t.seq)
 FROM {schema}.order_turn t WHERE t.review_at IS NOT NULL AND t.review_at <= $1::bigint
 ORDER BY t.review_at LIMIT $2::bigint
-
--- name: order_sequences (postgres)
--- The holder and the first delivery of each sequence, as turns._Sequence. $1 key IDs
-SELECT k.key_id, h.seq, h.disposition, f.seq, f.disposition = 0 AND f.blocked_at IS NOT NULL, f.available_at,
-       (SELECT m.key_id FROM {schema}.order_member m WHERE m.seq = f.seq AND m.key_id & 1 = 0)
-FROM unnest($1::text::bigint[]) k (key_id)
-LEFT JOIN LATERAL (
-  SELECT s.seq, s.disposition FROM {schema}.order_turn t
-  CROSS JOIN LATERAL (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id OFFSET 0) q
-  CROSS JOIN LATERAL (SELECT s.seq, s.disposition FROM {schema}.delivery_state s WHERE s.seq = q.seq OFFSET 0) s
-  WHERE t.key_id = k.key_id OFFSET 0) h ON true
-LEFT JOIN LATERAL (
-  SELECT s.seq, s.disposition, s.blocked_at, s.available_at FROM {schema}.delivery_state s
-  WHERE s.seq = (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1)
-  OFFSET 0) f ON true
-
--- name: order_sequences (sqlite)
-SELECT k.value, h.seq, h.disposition, f.seq, f.disposition = 0 AND f.blocked_at IS NOT NULL, f.available_at,
-       (SELECT m.key_id FROM order_member m WHERE m.seq = f.seq AND m.key_id & 1 = 0)
-FROM json_each(?1) k
-LEFT JOIN delivery_state h ON h.seq = (
-  SELECT q.seq FROM order_turn t CROSS JOIN order_queue q ON q.seq = t.seq AND q.key_id = t.key_id
-  WHERE t.key_id = k.value)
-LEFT JOIN delivery_state f ON f.seq = (
-  SELECT q.seq FROM order_queue q WHERE q.key_id = k.value ORDER BY q.place, q.seq LIMIT 1)
-
--- name: order_locks (postgres)
--- The running or claimable holder of each lock and its first job without another hold, as turns._Lock. $1 key IDs
-SELECT k.key_id, t.review_at, h.seq, h.disposition, h.available_at, h.flow, h.route, f.seq, f.available_at,
-       (SELECT true FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1 OFFSET 1)
-FROM unnest($1::text::bigint[]) k (key_id)
-LEFT JOIN LATERAL (SELECT t.seq, t.review_at FROM {schema}.order_turn t WHERE t.key_id = k.key_id OFFSET 0) t ON true
-LEFT JOIN LATERAL (
-  SELECT s.seq, s.disposition, s.available_at, s.flow, s.route FROM {schema}.delivery_state s
-  WHERE s.seq = (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = k.key_id)
-    AND s.hold + 0 = 0 OFFSET 0) h ON true
-LEFT JOIN LATERAL (
-  SELECT s.seq, s.available_at FROM {schema}.order_queue q CROSS JOIN LATERAL (
-    SELECT s.seq, s.available_at FROM {schema}.delivery_state s WHERE s.seq = q.seq AND s.hold + 0 IN (0, 3) OFFSET 0) s
-  WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1) f ON true
-
--- name: order_locks (sqlite)
-SELECT k.value, t.review_at, h.seq, h.disposition, h.available_at, h.flow, h.route, f.seq, f.available_at,
-       (SELECT 1 FROM order_queue q WHERE q.key_id = k.value LIMIT 1 OFFSET 1)
-FROM json_each(?1) k
-LEFT JOIN order_turn t ON t.key_id = k.value
-LEFT JOIN delivery_state h
-  ON h.seq = (SELECT q.seq FROM order_queue q WHERE q.seq = t.seq AND q.key_id = k.value) AND h.hold + 0 = 0
-LEFT JOIN delivery_state f ON f.seq = (
-  SELECT q.seq FROM order_queue q CROSS JOIN delivery_state s ON s.seq = q.seq
-  WHERE q.key_id = k.value AND s.hold + 0 IN (0, 3) ORDER BY q.place, q.seq LIMIT 1)
-
--- name: order_rival
--- The first job that awaits a lock and has another flow or route, and its due time. $1 key_id $2 flow $3 route
-SELECT q.seq, (SELECT s.available_at FROM {schema}.delivery_state s WHERE s.seq = q.seq)
-FROM {schema}.order_queue q
-WHERE q.key_id = $1::bigint
-  AND (SELECT s.hold = 3 AND (s.flow <> $2::bigint OR s.route <> $3::bigint)
-       FROM {schema}.delivery_state s WHERE s.seq = q.seq)
-ORDER BY q.place, q.seq LIMIT 1
-
--- name: order_demote
--- Move the due jobs of one flow and route to the end of a lock's queue. $1 key_id $2 flow $3 route $4 now
-UPDATE {schema}.order_queue SET place = $4::bigint + 1
-WHERE key_id + 0 = $1::bigint AND seq IN (
-  SELECT q.seq FROM {schema}.order_queue q
-  WHERE q.key_id = $1::bigint AND q.place <= $4::bigint
-    AND (SELECT s.flow = $2::bigint AND s.route = $3::bigint FROM {schema}.delivery_state s WHERE s.seq = q.seq)
-  FOR UPDATE SKIP LOCKED)
-
--- name: order_block (postgres)
--- Block the deliveries that are still waiting and not locked, and return them. $1 seqs $2 now
-UPDATE {schema}.delivery_state
-SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, blocked_at = coalesce(blocked_at, $2::bigint),
-    deadline_at = deadline_at + CASE WHEN blocked_at IS NULL THEN 30000000000000000 ELSE 0 END
-WHERE seq = ANY (ARRAY(SELECT s.seq FROM {schema}.delivery_state s
-                       WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 FOR UPDATE SKIP LOCKED))
-RETURNING seq
-
--- name: order_block (sqlite)
-UPDATE delivery_state
-SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, blocked_at = coalesce(blocked_at, ?2),
-    deadline_at = deadline_at + CASE WHEN blocked_at IS NULL THEN 30000000000000000 ELSE 0 END
-WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
-RETURNING seq
-
--- name: order_unblock (postgres)
--- Unblock the deliveries that are not locked, and return them. The time for which each was due but blocked is added to
--- its due time and deadline. $1 seqs $2 now
-UPDATE {schema}.delivery_state
-SET hold = CASE WHEN hold = 3 THEN 0 ELSE hold END, blocked_at = NULL,
-    blocked_us = blocked_us + greatest(0, $2::bigint - greatest(blocked_at, available_at)),
-    available_at = available_at + greatest(0, $2::bigint - greatest(blocked_at, available_at)),
-    deadline_at = deadline_at + greatest(0, $2::bigint - greatest(blocked_at, available_at)) - 30000000000000000
-WHERE seq = ANY (ARRAY(SELECT s.seq FROM {schema}.delivery_state s
-                       WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.blocked_at IS NOT NULL
-                       FOR UPDATE SKIP LOCKED))
-RETURNING seq
-
--- name: order_unblock (sqlite)
-UPDATE delivery_state
-SET hold = CASE WHEN hold = 3 THEN 0 ELSE hold END, blocked_at = NULL,
-    blocked_us = blocked_us + max(0, ?2 - max(blocked_at, available_at)),
-    available_at = available_at + max(0, ?2 - max(blocked_at, available_at)),
-    deadline_at = deadline_at + max(0, ?2 - max(blocked_at, available_at)) - 30000000000000000
-WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0 AND blocked_at IS NOT NULL
-RETURNING seq
-
--- name: order_still_blocked (postgres)
--- Lock and return the deliveries that are still blocked, skipping locked ones. $1 seqs
-SELECT s.seq FROM {schema}.delivery_state s
-WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.blocked_at IS NOT NULL FOR UPDATE SKIP LOCKED
-
--- name: order_still_blocked (sqlite)
-SELECT value FROM json_each(?1)
-
--- name: order_leave_locks (postgres)
--- Remove jobs, whose states are locked, from their locks' queues. $1 seqs
-DELETE FROM {schema}.order_queue WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 0 RETURNING key_id
-
--- name: order_leave_locks (sqlite)
-DELETE FROM order_queue WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 0 RETURNING key_id
-
--- name: order_turns_set (postgres)
--- $1 JSON [[key_id, seq, review_at], ...]
-INSERT INTO {schema}.order_turn (key_id, seq, review_at)
-SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint FROM jsonb_array_elements($1::text::jsonb) j
-ON CONFLICT (key_id) DO UPDATE SET seq = excluded.seq, review_at = excluded.review_at
-
--- name: order_turns_set (sqlite)
-INSERT INTO order_turn (key_id, seq, review_at)
-SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?1)
-WHERE true ON CONFLICT (key_id) DO UPDATE SET seq = excluded.seq, review_at = excluded.review_at
-
--- name: order_turns_delete (postgres)
--- $1 key IDs
-DELETE FROM {schema}.order_turn WHERE key_id = ANY ($1::text::bigint[])
-
--- name: order_turns_delete (sqlite)
-DELETE FROM order_turn WHERE key_id IN (SELECT value FROM json_each(?1))
 
 -- name: order_outstanding
 -- Whether a route has an ordered delivery that will start without an operator, in one snapshot: one that has its turn,

@@ -7,7 +7,7 @@ import contextlib
 import json
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -52,6 +52,7 @@ from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
@@ -106,6 +107,7 @@ class SqliteLedger:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
         self.writer = SqliteWriter(self.path, self.clock)
+        self.turn_reviews = ReviewRequests()
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None
         self._rotations: dict[int, SqliteRotation] = {}
@@ -310,7 +312,25 @@ class SqliteLedger:
         return await self._abandoned_claims.pop_leases(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
-        return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
+        def operation(tx: RawTx, now: int) -> list[CompletionStatus]:
+            statuses = bulk_close.close(tx, now, worker, closings)
+            if turns.is_due(tx, now):
+                self._advance_turns_in(tx, now)
+            return statuses
+
+        return await self.writer.run(operation, "close")
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        review_at = await self.read(turns.next_review_at)
+        if not expedited and (review_at is None or review_at > self.estimate()):
+            return AdvanceResult(reviewed=0, unblocked=0, review_at=review_at)
+        return await self.writer.run(partial(self._advance_turns_in, expedited=expedited), "turns")
+
+    def _advance_turns_in(self, tx: Tx, now: int, expedited: Collection[int] = ()) -> AdvanceResult:
+        result = turns.advance(tx, now, expedited)
+        if result.unblocked:
+            tx.after_commit.append(self.announce)
+        return result
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""
@@ -352,6 +372,8 @@ class SqliteLedger:
         route_ids = [identity.compute_route_id(*route) for route in routes]
 
         def query(tx: Tx) -> int | None:
+            if turns.is_due(tx, self.estimate()):
+                self.turn_reviews.request()
             times = [tx.rows(sql("next_due"), (route_id, after))[0][0] for route_id in route_ids]
             return min((at for at in times if at is not None), default=None)
 

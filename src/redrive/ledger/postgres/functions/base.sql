@@ -87,6 +87,9 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
   blocked_offset constant bigint := 30000000000000000;
 BEGIN
+  IF OLD.disposition = 1 THEN   -- for hand_over_1
+    PERFORM set_config('redrive.closed_routes', concat(current_setting('redrive.closed_routes', true), ' ', NEW.route), true);
+  END IF;
   IF NEW.disposition IN (2, 3, 5) THEN
     WITH gone AS (DELETE FROM {schema}.order_queue q WHERE q.seq = NEW.seq RETURNING q.key_id)
     INSERT INTO {schema}.order_wakeup (key_id) SELECT g.key_id FROM gone g;

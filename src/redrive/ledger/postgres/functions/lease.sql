@@ -155,3 +155,13 @@ BEGIN
   RETURN coalesce(done, '{}');
 END
 $$;
+
+-- Store the return values of the successes in done, and return done. results is JSON [[seq, value, omitted], ...].
+CREATE OR REPLACE FUNCTION {schema}.store_results_1(done bigint[], results text) RETURNS bigint[] LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO {schema}.job_result (seq, value, omitted)
+  SELECT (j ->> 0)::bigint, j ->> 1, j ->> 2 FROM json_array_elements(results::json) j WHERE (j ->> 0)::bigint = ANY (done);
+  RETURN done;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.store_results_1 TO PUBLIC;
