@@ -11,8 +11,9 @@ from benchmarks.support.measure import Meter
 
 RATE = 100
 """Single arrivals per second."""
-SINGLES = 400
-WARM_UP = 50
+SINGLES = 500
+WARM_UP = 100
+"""Jobs before the measurement, which open connections and fill the plan caches."""
 STORED_JOBS = 20_000
 
 
@@ -22,7 +23,7 @@ def single_jobs(rig: Rig, system: type[PostgresQueue], *, processes: int, handle
     with (
         system.open(rig, handlers) as queue,
         queue.workers(processes=processes, jobs=measured.stop) as workers,
-        Meter(queue.local_url, workers.pids) as meter,
+        Meter(queue.local_url, workers.pids, settle=False) as meter,
     ):
 
         def run_jobs(numbers: range) -> None:
@@ -72,7 +73,7 @@ def webhooks(rig: Rig) -> Figures:
     with RedriveSender.open(rig) as queue:
         url = queue.local_url
         empty = table_sizes(url, "VACUUM FULL")
-        with queue.running_worker() as workers, Meter(url, workers.pids) as meter:
+        with queue.running_worker() as workers, Meter(url, workers.pids, settle=False) as meter:
             meter.start()
             queue.publish(range(rig.endpoints))
             queue.wait_for_webhooks(workers, rig.endpoints)

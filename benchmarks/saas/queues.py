@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Any, Self
 
 import psycopg
-from tests.support.services.brokers import RedisServer
 
 from benchmarks.saas.application import application
 from benchmarks.saas.conditions import ASYNC_SLOTS, LOOKUP_S, SYNC_SLOTS
 from benchmarks.saas.processes import TIMEOUT_S, Workers, run_workers
 from benchmarks.saas.rig import Rig, batches
 from benchmarks.saas.workers import WorkerOptions
+from benchmarks.support.redis_server import VolatileRedis
 from redrive import UNIQUE, JobSpec, Redrive
 from redrive.domain.policy import JOBS
 
@@ -171,6 +171,13 @@ class SerialProcrastinateQueue(ProcrastinateQueue):
     concurrency = 1
 
 
+class PollingProcrastinateQueue(ProcrastinateQueue):
+    """Polls every 0.5 s instead of every 5 s, so that a missed notification does not prolong the run."""
+
+    def worker_command(self) -> Sequence[str]:
+        return *super().worker_command(), "0.5"
+
+
 class PgQueuerQueue(PostgresQueue):
     unfinished_query = "SELECT 1 FROM pgqueuer"
 
@@ -225,9 +232,7 @@ class CeleryQueue(Queue):
     concurrency = SYNC_SLOTS
 
     def create(self) -> str:
-        server = RedisServer()
-        server.extra_options = ("--appendonly", "no")  # Redis's default
-        return self.stack.enter_context(server).url
+        return self.stack.enter_context(VolatileRedis()).url
 
     def worker_command(self) -> Sequence[str]:
         return sys.executable, "-m", "celery", "--app", f"{WORKERS}.celery_app", "worker", "--without-mingle"
