@@ -143,6 +143,15 @@ class ClaimResult(NamedTuple):
     """Time spent waiting for limit rows locked by other claims."""
     overtaken: bool = False
     """Whether the claim was empty because another worker, which keeps up with the traffic, claimed first."""
+    parked: bool = False
+    """Whether all throttled deliveries are parked. ``next_due`` then omits them until they may be able to start."""
+    limited: frozenset[int] = frozenset()
+    """Sequence numbers of the leases whose end may free a concurrency permit for parked deliveries."""
+
+    @property
+    def needs_recheck(self) -> bool:
+        """Whether there are throttled deliveries whose release only another claim would notice."""
+        return self.closed and not self.parked
 
 
 class LaneDemand(NamedTuple):

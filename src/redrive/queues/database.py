@@ -88,11 +88,11 @@ class DatabaseMechanism:
             wait_s = (claimed.look_at - self._last_leased_at) / 1e6
             self._jitter_s = self._random() * min(wait_s / 50, _MAX_JITTER_S) if wait_s > _BLOCKED_POLL_S else 0.0
         self._last = claimed
-        # Due deliveries remain if the scan stopped early (more), or some are throttled (closed) or need isolation.
+        # Due deliveries remain if the scan stopped early (more), or some are throttled or need isolation.
         self._is_drained = len(claimed.leases) < sum(wants) and not (
-            solo or claimed.more or claimed.closed or claimed.solo
+            solo or claimed.more or claimed.needs_recheck or claimed.solo
         )
-        self._empty_claim_at = None if claimed.leases and not (claimed.closed or claimed.solo) else requested_at
+        self._empty_claim_at = None if claimed.leases and not (claimed.needs_recheck or claimed.solo) else requested_at
         return claimed
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
@@ -139,7 +139,9 @@ class DatabaseMechanism:
         if self._solo:
             # An isolated worker cannot claim ordinary deliveries, so their due times are irrelevant.
             return earliest - _MIN_WAIT_S + _ISOLATED_POLL_S
-        if (last_claim.closed or last_claim.solo) and empty_claim_at is not None:  # throttled, or needs isolation
+        if (
+            last_claim.needs_recheck or last_claim.solo
+        ) and empty_claim_at is not None:  # throttled, or needs isolation
             # Deliveries due at the last claim are blocked, but newer ones may not be.
             due_at = await self._ledger.next_due(routes, empty_claim_at)
             wake_times = [earliest - _MIN_WAIT_S + _BLOCKED_POLL_S]

@@ -83,6 +83,8 @@ class OutcomeWriter:
         self.healthy = True
         self.hint_always = False
         """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
+        self.limited_seqs: set[int] = set()
+        """The deliveries whose outcome should trigger a claim, because parked work may await their permit."""
         self.closed = 0
         """Number of outcomes recorded or permanently rejected."""
         self._batch_recorded = asyncio.Event()
@@ -159,8 +161,10 @@ class OutcomeWriter:
                 batch = [completion for completion in batch if id(completion) not in postponed_ids]
             if _attempt_log.isEnabledFor(logging.INFO):
                 self._count_and_log(batch)
+            freed_seqs = self.limited_seqs and self.limited_seqs.intersection(completion.seq for completion in batch)
+            self.limited_seqs -= freed_seqs
             # Wake the claim loop if a failure may have scheduled a retry, or a concurrency limit may have room again.
-            if self.hint_always or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
+            if self.hint_always or freed_seqs or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
             if not self._pending:
                 self._wake.clear()

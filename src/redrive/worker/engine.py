@@ -465,7 +465,8 @@ class Worker:
         """Update statistics and isolation state from a claim, and remember it if all due work was blocked."""
         self.tally.record_claim(claimed)
         # If the claim reached a concurrency limit, any finished attempt may allow another claim.
-        self._outcome_writer.hint_always = claimed.full
+        self._outcome_writer.hint_always = claimed.full and not claimed.parked
+        self._outcome_writer.limited_seqs |= claimed.limited
         is_blocked = self._exclusive_attempts.observe_claim(claimed) and not claimed.leases
         self._blocked_claim = claimed if is_blocked else None
 

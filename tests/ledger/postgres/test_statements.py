@@ -234,20 +234,20 @@ KEYED: dict[str, list[Any]] = {
 }
 """Statements that find rows by key, and values for them."""
 ENDS, READY, HELD = "delivery_state_ends", "delivery_state_ready", "delivery_state_held"
-FAIR, ASLEEP = "delivery_state_fair", "delivery_state_asleep"
+FAIR, ASLEEP, PARKED = "delivery_state_fair", "delivery_state_scheduled", "delivery_state_parked"
 LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "count_live": ([100], {ENDS}),
     "figures_ended": ([NOW, 100], {ENDS, "delivery_state_pkey"}),
-    "figures_shares": ([7, 0, 100], {FAIR}),
-    "why_ahead": ([7, 0, 0, 7, 2, NOW, 5, NOW, 100], {FAIR}),
+    "figures_shares": ([7, 0, 100], {FAIR, PARKED}),
+    "why_ahead": ([7, 0, 0, 7, 2, NOW, 5, NOW, 100], {FAIR, PARKED}),
     "why_attempted": ([7, 0, 7, 0, 7, 2, 100], {FAIR, "delivery_state_aside"}),
     "why_marked": ([7, 0, 7, 0, 7, 2, 1000, 100], {FAIR, "delivery_state_aside"}),
     "routes_aside": ([100], {"delivery_state_aside"}),
-    "why_line": ([7, 0, 0, 35, NOW, 100], {FAIR}),
+    "why_line": ([7, 0, 0, 35, NOW, 100], {FAIR, PARKED}),
     "why_live": ([None, "d1", None, NOW, 100], {ENDS, "delivery_pkey"}),
     "why_live_tenant": ([0, None, NOW, 100, "[7]"], {FAIR, "delivery_state_aside", ENDS, "delivery_pkey"}),
-    "due_flows": ([NOW, 100], {FAIR, "delivery_pkey", "destination_pkey"}),
-    "due_in_line": ([json.dumps([[7, 0, 0, 7]]), NOW, 100], {FAIR}),
+    "due_flows": ([NOW, 100], {FAIR, PARKED, "delivery_pkey", "destination_pkey"}),
+    "due_in_line": ([json.dumps([[7, 0, 0, 7]]), NOW, 100], {FAIR, PARKED}),
     "due_aside": ([NOW, 100], {ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"}),
     "count_newest": ([100], {"delivery_state_pkey"}),
     "metrics_held": ([100], {HELD}),
@@ -616,6 +616,6 @@ def test_idle_poll_reads_only_the_first_entries_of_two_indexes(
     assert len(index_plans) == 14
     for plan in index_plans:
         assert_no_scan(plan, state)
-        assert indexes_used(plan) in ({"delivery_state_due"}, {ENDS})
+        assert indexes_used(plan) in ({"delivery_state_claimable"}, {ENDS})
         assert "Limit" in {node["Node Type"] for node in plan}
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a look sorts"

@@ -166,14 +166,15 @@ class HotPath:
                 full=info["full"],
                 lock_wait_us=info["waited"],
                 overtaken=rotation.is_overtaken(info, leases) and self._notifier.listening,
+                parked=info["parked"],
+                limited=frozenset(info["limited"]),
             )
             has_backlog = not info["complete"] and (info["more"] or len(leases) == sum(wants))
-            # ``closed`` means that due deliveries are throttled, and ``full`` that a concurrency limit was reached.
-            if has_backlog or claimed.closed:
+            if has_backlog or claimed.needs_recheck:
                 self._backlogged_routes.update(route_ids)
             else:
                 self._backlogged_routes.difference_update(route_ids)
-            if has_backlog or solo or claimed.solo or claimed.full or (without and claimed.closed):
+            if has_backlog or solo or claimed.solo or (claimed.needs_recheck and (claimed.full or without)):
                 return claimed  # the deliveries that it left behind may become available at any moment
             return self._move_positions(route_ids, position, info, claimed)
 
@@ -198,14 +199,18 @@ class HotPath:
         with whether there are any (``closed``) and when to claim again (``look_at``).
         """
         if position is None or not info["complete"]:
-            opens_at = claimed.look_at if claimed.closed else None
+            opens_at = claimed.look_at if claimed.needs_recheck else None
             self._positions.scanned(
-                routes, info["now"], info["dead_entries"], blocked=claimed.closed, opens_at=opens_at
+                routes, info["now"], info["dead_entries"], blocked=claimed.needs_recheck, opens_at=opens_at
             )
             return claimed
         self._positions.advance(routes, info["now"])
         look_at = min((at for at in (claimed.look_at, position.opens_at) if at is not None), default=None)
-        return claimed._replace(closed=position.is_blocked, look_at=look_at)
+        return claimed._replace(
+            closed=claimed.closed or position.is_blocked,
+            parked=claimed.parked and not position.is_blocked,
+            look_at=look_at,
+        )
 
     async def leftover(self, worker: int) -> list[Lease]:
         """Return the leases that the worker was granted but never received, because its claim was cancelled."""

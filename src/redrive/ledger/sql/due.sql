@@ -178,18 +178,25 @@ SELECT (SELECT count(*) FROM (
 FROM ends
 
 -- name: due_in_line (postgres)
--- Capped count and oldest due time of these flows' due deliveries in the ready queue.
+-- Capped count and oldest due time of these flows' due deliveries, ready or parked.
 -- $1 [[route, lane, share, flow], ...] (JSON) $2 now $3 cap
 SELECT count(*), min(available_at) FROM (
   SELECT s.available_at
   FROM jsonb_array_elements($1::text::jsonb) f CROSS JOIN generate_series(0, 3) p (priority)
   CROSS JOIN LATERAL (
-    SELECT s.available_at FROM {schema}.delivery_state s
-    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = (f.value ->> 0)::bigint
-      AND s.lane = (f.value ->> 1)::smallint AND s.share = (f.value ->> 2)::bigint
-      AND s.flow BETWEEN (f.value ->> 3)::bigint AND (f.value ->> 3)::bigint
-      AND s.priority = p.priority::smallint AND s.available_at <= $2::bigint
-    ORDER BY s.flow, s.available_at LIMIT $3::bigint) s
+    (SELECT s.available_at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = (f.value ->> 0)::bigint
+       AND s.lane = (f.value ->> 1)::smallint AND s.share = (f.value ->> 2)::bigint
+       AND s.flow BETWEEN (f.value ->> 3)::bigint AND (f.value ->> 3)::bigint
+       AND s.priority = p.priority::smallint AND s.available_at <= $2::bigint
+     ORDER BY s.flow, s.available_at LIMIT $3::bigint)
+    UNION ALL
+    (SELECT s.available_at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.parked AND s.route = (f.value ->> 0)::bigint
+       AND s.lane = (f.value ->> 1)::smallint AND s.share = (f.value ->> 2)::bigint
+       AND s.flow BETWEEN (f.value ->> 3)::bigint AND (f.value ->> 3)::bigint
+       AND s.priority = p.priority::smallint AND s.available_at <= $2::bigint
+     ORDER BY s.flow, s.available_at LIMIT $3::bigint)) s
   LIMIT $3::bigint
 ) AS due
 
@@ -205,7 +212,7 @@ SELECT count(*), min(available_at) FROM (
 )
 
 -- name: due_flows (postgres)
--- The flows in the ready queue, by loose index scan. Returns whether each has a due delivery, and the names of its
+-- The ready and parked flows, by loose index scan. Returns whether each has a due delivery, and the names of its
 -- limit scopes, which all its deliveries share.
 -- $1 now $2 cap
 WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
@@ -213,10 +220,16 @@ WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
   UNION ALL
   SELECT f.route, f.lane, f.share, f.flow, f.seq, t.n + 1
   FROM t CROSS JOIN LATERAL (
-    SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
-    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0
-      AND (s.route, s.lane, s.share, s.flow) > (t.route, t.lane, t.share, t.flow)
-    ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1) f
+    (SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0
+       AND (s.route, s.lane, s.share, s.flow) > (t.route, t.lane, t.share, t.flow)
+     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
+    UNION ALL
+    (SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.parked
+       AND (s.route, s.lane, s.share, s.flow) > (t.route, t.lane, t.share, t.flow)
+     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
+    ORDER BY route, lane, share, flow LIMIT 1) f
   WHERE t.n < $2::bigint
 )
 SELECT t.route, t.lane, t.share, t.flow, due.at IS NOT NULL, d.handler, d.destination, d.tenant, d.credential
@@ -227,11 +240,17 @@ FROM t CROSS JOIN LATERAL (
   FROM {schema}.delivery d WHERE d.seq = t.seq OFFSET 0) d
 LEFT JOIN LATERAL (
   SELECT s.at FROM generate_series(0, 3) p (priority) CROSS JOIN LATERAL (
-    SELECT s.available_at AS at FROM {schema}.delivery_state s
-    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = t.route AND s.lane = t.lane
-      AND s.share = t.share AND s.flow BETWEEN t.flow AND t.flow AND s.priority = p.priority::smallint
-      AND s.available_at <= $1::bigint
-    ORDER BY s.flow, s.available_at LIMIT 1) s
+    (SELECT s.available_at AS at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = t.route AND s.lane = t.lane
+       AND s.share = t.share AND s.flow BETWEEN t.flow AND t.flow AND s.priority = p.priority::smallint
+       AND s.available_at <= $1::bigint
+     ORDER BY s.flow, s.available_at LIMIT 1)
+    UNION ALL
+    (SELECT s.available_at AS at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.parked AND s.route = t.route AND s.lane = t.lane
+       AND s.share = t.share AND s.flow BETWEEN t.flow AND t.flow AND s.priority = p.priority::smallint
+       AND s.available_at <= $1::bigint
+     ORDER BY s.flow, s.available_at LIMIT 1)) s
   LIMIT 1) due ON true
 WHERE t.n > 0
 
@@ -263,7 +282,7 @@ WHERE t.n > 0
 -- $1 now $2 cap per stage
 WITH due AS MATERIALIZED (
   (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
-   WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= $1::bigint
+   WHERE disposition = 0 AND hold = 0 AND stage + 0 = 1 AND parked IS NOT TRUE AND available_at <= $1::bigint
    ORDER BY available_at, seq LIMIT $2::bigint)
   UNION ALL
   (SELECT route, flow, available_at, seq FROM {schema}.delivery_state

@@ -376,16 +376,21 @@ SELECT max((SELECT max(a.duration) FROM attempt a WHERE a.seq = n.seq AND a.outc
 FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3) AS n
 
 -- name: failures_due (postgres)
--- A tenant's due deliveries in the ready queue, by flow: handler, destination, count, oldest due time and lowest seq.
+-- A tenant's due deliveries, ready or parked, by flow: handler, destination, count, oldest due time and lowest seq.
 -- $1 JSON array of routes $2 share $3 now $4 cap
 SELECT d.handler, d.destination, f.due, f.due_at, f.seq FROM (
   SELECT count(*) AS due, min(available_at) AS due_at, min(seq) AS seq FROM (
     SELECT s.* FROM json_array_elements_text($1::text::json) AS r (route)
     CROSS JOIN (VALUES (0::smallint), (1::smallint), (2::smallint)) l (lane) CROSS JOIN LATERAL (
-      SELECT flow, available_at, seq FROM {schema}.delivery_state
-      WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route::bigint AND lane = l.lane
-        AND share = $2::bigint
-      ORDER BY flow, priority LIMIT $4::bigint
+      (SELECT flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route::bigint AND lane = l.lane
+         AND share = $2::bigint
+       ORDER BY flow, priority LIMIT $4::bigint)
+      UNION ALL
+      (SELECT flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND parked AND route = r.route::bigint AND lane = l.lane
+         AND share = $2::bigint
+       ORDER BY flow, priority LIMIT $4::bigint)
     ) s LIMIT $4::bigint
   ) AS ready WHERE available_at <= $3::bigint GROUP BY flow
 ) AS f CROSS JOIN LATERAL (SELECT d.handler, d.destination FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d

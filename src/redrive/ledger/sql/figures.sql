@@ -61,22 +61,26 @@ SELECT tenant, sum(served)::bigint, sum(dwell)::bigint, max(dwell_max) FROM {sch
 WHERE minute >= $1::bigint GROUP BY tenant LIMIT $2::bigint
 
 -- name: figures_shares (postgres)
--- The shares (tenants) in the ready queue, by loose index scan, each with its first delivery and due time.
+-- The shares (tenants) with ready or parked deliveries, by loose index scan, each with its first delivery and due time.
 -- $1 route $2 lane $3 cap
 WITH RECURSIVE t (share, seq, available_at, n) AS (
-  (SELECT share, seq, available_at, 1::bigint FROM {schema}.delivery_state
-   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint
-   ORDER BY route, lane, share, flow, priority, available_at LIMIT 1)
+  SELECT -1::bigint, NULL::bigint, NULL::bigint, 0::bigint
   UNION ALL
   SELECT f.share, f.seq, f.available_at, t.n + 1
   FROM t CROSS JOIN LATERAL (
-    SELECT s.share, s.seq, s.available_at FROM {schema}.delivery_state s
-    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = $1::bigint AND s.lane = $2::smallint
-      AND s.share > t.share
-    ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1) f
+    (SELECT s.share, s.seq, s.available_at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = $1::bigint AND s.lane = $2::smallint
+       AND s.share > t.share
+     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
+    UNION ALL
+    (SELECT s.share, s.seq, s.available_at FROM {schema}.delivery_state s
+     WHERE s.disposition = 0 AND s.parked AND s.route = $1::bigint AND s.lane = $2::smallint
+       AND s.share > t.share
+     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
+    ORDER BY share LIMIT 1) f
   WHERE t.n < $3::bigint
 )
-SELECT share, seq, available_at FROM t
+SELECT share, seq, available_at FROM t WHERE n > 0
 
 -- name: figures_shares (sqlite)
 WITH RECURSIVE t (share, n) AS (

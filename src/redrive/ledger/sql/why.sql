@@ -58,13 +58,19 @@ CROSS JOIN delivery_state s ON s.seq = p.seq AND s.fence = p.fence
 WHERE g.kind = ?1 AND g.name = ?2 AND p.given_away = 0 AND +s.disposition = 1 AND s.leased_until > ?3
 
 -- name: why_line (postgres)
--- A flow's due deliveries in the ready queue: capped count, and the due time and seq of the oldest.
+-- A flow's due deliveries, ready or parked: capped count, and the due time and seq of the oldest.
 -- $1 route $2 lane $3 share $4 flow $5 now $6 cap
 SELECT count(*), (min(ARRAY[available_at, seq]))[1], (min(ARRAY[available_at, seq]))[2] FROM (
-  SELECT available_at, seq FROM {schema}.delivery_state
-  WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
-    AND flow >= $4::bigint AND flow <= $4::bigint AND available_at <= $5::bigint
-  ORDER BY flow, priority LIMIT $6::bigint
+  (SELECT available_at, seq FROM {schema}.delivery_state
+   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
+     AND flow >= $4::bigint AND flow <= $4::bigint AND available_at <= $5::bigint
+   ORDER BY flow, priority LIMIT $6::bigint)
+  UNION ALL
+  (SELECT available_at, seq FROM {schema}.delivery_state
+   WHERE disposition = 0 AND parked AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
+     AND flow >= $4::bigint AND flow <= $4::bigint AND available_at <= $5::bigint
+   ORDER BY flow, priority LIMIT $6::bigint)
+  LIMIT $6::bigint
 ) AS line
 
 -- name: why_line (sqlite)
@@ -170,12 +176,20 @@ SELECT route FROM r WHERE route IS NOT NULL
 -- Count the due deliveries ahead of a delivery in its flow.
 -- $1 route $2 lane $3 share $4 flow $5 priority $6 available_at $7 seq $8 now $9 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state
-  WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
-    AND (flow, priority, available_at, seq) >= ($4::bigint, 0::smallint, 0::bigint, 0::bigint)
-    AND (flow, priority, available_at, seq) < ($4::bigint, $5::smallint, $6::bigint, $7::bigint)
-    AND available_at <= $8::bigint
-  ORDER BY flow, priority, available_at LIMIT $9::bigint
+  (SELECT 1 FROM {schema}.delivery_state
+   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
+     AND (flow, priority, available_at, seq) >= ($4::bigint, 0::smallint, 0::bigint, 0::bigint)
+     AND (flow, priority, available_at, seq) < ($4::bigint, $5::smallint, $6::bigint, $7::bigint)
+     AND available_at <= $8::bigint
+   ORDER BY flow, priority, available_at LIMIT $9::bigint)
+  UNION ALL
+  (SELECT 1 FROM {schema}.delivery_state
+   WHERE disposition = 0 AND parked AND route = $1::bigint AND lane = $2::smallint AND share = $3::bigint
+     AND (flow, priority, available_at, seq) >= ($4::bigint, 0::smallint, 0::bigint, 0::bigint)
+     AND (flow, priority, available_at, seq) < ($4::bigint, $5::smallint, $6::bigint, $7::bigint)
+     AND available_at <= $8::bigint
+   ORDER BY flow, priority, available_at LIMIT $9::bigint)
+  LIMIT $9::bigint
 ) AS ahead
 
 -- name: why_ahead (sqlite)

@@ -22,7 +22,9 @@ from redrive.ledger.transfer.statements import statement
 from redrive.ledger.tx import Row
 
 _SQLITE_ONLY: Final = frozenset({"schema_migration", "clock", "purging"})
-_POSTGRES_ONLY: Final = frozenset({"schema_migration", "handler"})  # workers register their handlers at startup
+_POSTGRES_ONLY: Final = frozenset({"schema_migration", "handler", "parked_flow", "parking_wakeup"})
+"""Tables that workers fill: they register their handlers at startup, and park throttled deliveries as they claim."""
+_POSTGRES_ONLY_COLUMNS: Final = frozenset({"delivery_state.parked", "delivery_state.limited"})
 _DERIVED: Final = frozenset({"repeat.number"})
 """SQLite columns that PostgreSQL computes in its queries."""
 _SEEDED: Final = frozenset({"ledger", "retention"})
@@ -74,7 +76,7 @@ def _check_columns(source: RawTx, target: PsycopgTx, tables: Iterable[str]) -> N
     }
     for database, extra in (
         ("SQLite", source_columns - target_columns),
-        ("PostgreSQL", target_columns - source_columns),
+        ("PostgreSQL", target_columns - source_columns - _POSTGRES_ONLY_COLUMNS),
     ):
         if extra:
             raise LedgerVersion(f"columns exist only on {database}: {', '.join(sorted(extra))}", hint=_SCHEMA_HINT)

@@ -241,3 +241,44 @@ END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.release_rank, {schema}.insert_feature, {schema}.record_feature, {schema}.require_release
 TO PUBLIC;
+
+-- Return the number by which parked flows refer to a limit scope, whether or not the scope has a gate row.
+CREATE OR REPLACE FUNCTION {schema}.scope_key(kind int, name text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+  SELECT hashtextextended(name, kind)
+$$;
+
+-- Wake the flows that are parked behind a changed gate, or behind a destination's former credential scope.
+CREATE OR REPLACE FUNCTION {schema}.wake_for_scope() RETURNS trigger LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  IF TG_TABLE_NAME = 'gate' THEN
+    INSERT INTO {schema}.parking_wakeup (target) VALUES ({schema}.scope_key(OLD.kind, OLD.name)) ON CONFLICT DO NOTHING;
+  ELSE
+    INSERT INTO {schema}.parking_wakeup (target) VALUES ({schema}.scope_key(4, OLD.credential)) ON CONFLICT DO NOTHING;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
+-- Unpark a delivery that was changed outside a claim and wake its flow, or wake the flows that await a lease's permits.
+CREATE OR REPLACE FUNCTION {schema}.wake_for_delivery() RETURNS trigger LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
+SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+  IF NEW.parked IS NOT NULL THEN
+    UPDATE {schema}.delivery_state s SET parked = NULL WHERE s.seq = NEW.seq AND NEW.disposition <= 1;
+    INSERT INTO {schema}.parking_wakeup (target) VALUES (NEW.flow) ON CONFLICT DO NOTHING;
+  ELSIF current_setting('transaction_isolation') <> 'read committed'   -- an older snapshot may miss a parked flow
+        OR (SELECT min(f.scope) FROM {schema}.parked_flow f) IS NOT NULL THEN
+    INSERT INTO {schema}.parking_wakeup (target)
+    SELECT {schema}.scope_key(g.kind, g.name)
+    FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_1(d.handler, d.destination, d.tenant) g
+    WHERE d.seq = NEW.seq AND g.concurrency IS NOT NULL
+      AND (current_setting('transaction_isolation') <> 'read committed'
+           OR (SELECT true FROM {schema}.parked_flow f WHERE f.scope = {schema}.scope_key(g.kind, g.name) LIMIT 1))
+    ON CONFLICT DO NOTHING;
+  END IF;
+  RETURN NULL;
+END
+$$;

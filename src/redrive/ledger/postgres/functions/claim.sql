@@ -7,7 +7,7 @@
 --
 -- A route is a handler version, a share is a tenant, and a flow is the queue for one route, destination and tenant. A
 -- lane is first attempts (0), retries (1) or replays (2). A gate is a limit scope. The type claim is defined in
--- migration 32.
+-- migration 32. Throttled flows are parked, so that none of the four reads them (claim_parking.sql).
 --
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
 -- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
@@ -51,6 +51,11 @@ DECLARE
   probes    bigint[] := '{}';
   full_up   boolean := false;              -- a scope with a concurrency limit throttled some work
   refill_at bigint;
+  parking   record;                        -- see parking_summary_1
+  unparking boolean;                       -- parked deliveries may be next, and only select_fairly_1 unparks them
+  throttled boolean;                       -- the search met throttled deliveries
+  ready_routes bigint[];
+  permit_seqs  bigint[] := '{}';
 BEGIN
   -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
@@ -66,10 +71,14 @@ BEGIN
   IF without IS NOT NULL THEN
     PERFORM {schema}.exclude_1(without);
   END IF;
+  parking := {schema}.wake_parked_1(of_routes, now_us);
+  unparking := parking.check_at IS NOT NULL
+               AND (parking.is_draining OR parking.woken_at IS NOT NULL OR parking.check_at <= now_us);
   c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives,
-                            without IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair');
-  IF due_from IS NOT NULL AND c.room > 0 AND NOT solo THEN
+                            without IS NOT NULL OR parking.check_at IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries_1('{schema}.delivery_state_fair');
+  IF due_from IS NOT NULL AND c.room > 0 AND NOT solo AND NOT unparking THEN
     all_due := {schema}.select_all_due_1(c, of_routes, due_from);
     complete := all_due.is_complete;
   END IF;
@@ -83,7 +92,8 @@ BEGIN
     END IF;
   ELSE
     SELECT (SELECT s.available_at FROM {schema}.delivery_state s
-            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1),
+            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+            ORDER BY s.available_at, s.seq LIMIT 1),
            NOT solo AND EXISTS (
              SELECT 1 FROM unnest(of_routes) r (route)
              WHERE (SELECT s.route FROM {schema}.delivery_state s
@@ -99,19 +109,17 @@ BEGIN
     IF solo THEN
       c := {schema}.select_solo_1(c, of_routes);
     ELSE
-      IF cardinality(of_routes) > 4 THEN
-        of_routes := {schema}.ready_routes_1(of_routes);
-      END IF;
-      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, of_routes) END;
+      ready_routes := CASE WHEN cardinality(of_routes) > 4 THEN {schema}.ready_routes_1(of_routes) ELSE of_routes END;
+      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, ready_routes) END;
       IF c.room > 0 AND c.hops > 0 THEN
-        c := {schema}.select_fairly_1(c, of_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
+        c := {schema}.select_fairly_1(c, ready_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
                                       flow_lines, flow_shares, flow_flows, low_flows, low_ats);
         wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
       END IF;
     END IF;
   END IF;
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair')
-          - dead;
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries_1('{schema}.delivery_state_fair') - dead;
   IF without IS NOT NULL THEN
     PERFORM {schema}.exclude_1('[]');
   END IF;
@@ -119,16 +127,17 @@ BEGIN
   now_us := c.now_us;
   selected := c.selected;
   IF c.leased <> '{}' THEN
-    c.leased := c.leased || {schema}.lease_1(by_worker, selected, now_us, lease_us);
+    c.leased := c.leased || {schema}.lease_2(c);
     RETURN QUERY SELECT l.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
                  FROM {schema}.leases_1(c.leased) l;
   ELSIF selected <> '{}' THEN
-    -- This is lease_1 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
+    -- This is lease_2 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
     RETURN QUERY
     WITH leased AS (
       UPDATE {schema}.delivery_state s
       SET disposition = 1, attempt = s.attempt + 1, fence = s.fence + 1, leased_by = by_worker,
-          leased_until = now_us + lease_us, started_at = now_us, stage = CASE WHEN s.stage = 2 THEN 2 ELSE 0 END
+          leased_until = now_us + lease_us, started_at = now_us, stage = CASE WHEN s.stage = 2 THEN 2 ELSE 0 END,
+          parked = NULL, limited = s.seq = ANY (c.limited_seqs)
       WHERE s.ctid = ANY (selected) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
       RETURNING s.seq, s.priority, s.available_at, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence,
                 s.deferrals, s.ambiguous
@@ -149,14 +158,29 @@ BEGIN
 
   IF c.limited_seqs <> '{}' THEN
     probes := {schema}.charge_1(now_us, c.gates, c.gate_used, c.limited_seqs, c.limited_limits);
+    IF EXISTS (SELECT FROM {schema}.gate g WHERE g.gate = ANY (c.gates) AND g.concurrency IS NOT NULL) THEN
+      permit_seqs := c.limited_seqs;
+    END IF;
   END IF;
   IF c.exhausted <> '{}' THEN
     SELECT o.open_at, o.full_up INTO refill_at, full_up FROM {schema}.opens_1(c.exhausted, now_us) o;
   END IF;
+  throttled := c.closed OR c.exhausted <> '{}';
+  IF unparking OR throttled THEN
+    parking := {schema}.wake_parked_1(of_routes, now_us);
+  END IF;
+  IF NOT solo THEN
+    c.cut := c.cut OR coalesce(parking.check_at <= now_us, false);
+    c.closed := c.closed OR parking.opens_at IS NOT NULL;
+    full_up := full_up OR parking.awaits_permit;
+    c.open_at := least(c.open_at, CASE WHEN parking.opens_at <= now_us THEN now_us + 25000 ELSE parking.opens_at END,
+                       CASE WHEN parking.awaits_permit THEN now_us + 100000 END);   -- as in opens_1
+  END IF;
   info := json_build_object(
     'at', c.tenant_cursors, 'flows', c.flow_cursors, 'low_flows', c.low_flows, 'low_ats', c.low_ats,
     'probes', probes, 'solo', solo_due, 'more', c.cut AND c.room > 0, 'full', full_up,
-    'closed', c.closed OR c.exhausted <> '{}', 'waited', c.waited_us, 'now', now_us,
+    'closed', c.closed OR throttled, 'parked', c.closed AND NOT throttled, 'limited', permit_seqs,
+    'waited', c.waited_us, 'now', now_us,
     'complete', complete, 'dead_entries', dead, 'rival', rival,
     'look_at', least(nullif(c.open_at, 9223372036854775807),   -- a pause without an end
                      refill_at, CASE WHEN c.room > 0 AND NOT solo THEN wake_at END));
@@ -282,7 +306,8 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.wake_1(now_us bigint) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   due tid[] := ARRAY(SELECT s.ctid FROM {schema}.delivery_state s
-                     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 AND s.available_at <= now_us
+                     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+                       AND s.available_at <= now_us
                      ORDER BY s.available_at, s.seq LIMIT 1000 FOR UPDATE SKIP LOCKED);
 BEGIN
   UPDATE {schema}.delivery_state s SET stage = 0
@@ -295,6 +320,7 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.next_wake_1() RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (SELECT s.available_at FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1);
+          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+          ORDER BY s.available_at, s.seq LIMIT 1);
 END
 $$;

@@ -1,5 +1,5 @@
 -- Claiming in steady traffic, when every due delivery fits into one claim and no round robin is needed. One scan of
--- delivery_state_due finds them, however many handlers and tenants there are. See claim.sql for terminology.
+-- delivery_state_claimable finds them, however many handlers and tenants there are. See claim.sql for terminology.
 
 -- Select all of these routes' deliveries that became due at or after due_from. If there are too many, or a limit
 -- applies to any of them, select nothing and leave is_complete false.
@@ -24,7 +24,7 @@ BEGIN
   FROM (SELECT s.ctid, s.seq, s.stage, s.route = ANY (of_routes) AS is_ours,
                s.stage < 2 AND s.deadline_at > now_us AS is_claimable
         FROM {schema}.delivery_state s
-        WHERE s.disposition = 0 AND s.hold = 0 AND s.attempt < s.max_attempts
+        WHERE s.disposition = 0 AND s.hold = 0 AND s.attempt + 0 < s.max_attempts AND s.parked IS NOT TRUE
           AND s.available_at BETWEEN due_from AND now_us
         ORDER BY s.available_at LIMIT most) s;
   contended := false;
@@ -36,7 +36,7 @@ BEGIN
     c.selected := ARRAY(
       SELECT s.ctid FROM {schema}.delivery_state s
       WHERE s.ctid = ANY (places) AND s.seq + 0 = ANY (seqs) AND s.disposition + 0 = 0 AND s.hold + 0 = 0
-        AND s.stage + 0 < 2 AND s.available_at <= now_us AND s.deadline_at > now_us
+        AND s.stage + 0 < 2 AND s.parked IS NOT TRUE AND s.available_at <= now_us AND s.deadline_at > now_us
       FOR UPDATE SKIP LOCKED);
     c.room := c.room - cardinality(c.selected);
     contended := cardinality(c.selected) < cardinality(seqs);
@@ -66,7 +66,8 @@ BEGIN
   SELECT s.available_at, s.route <> ALL (of_routes) INTO due_at, is_bound
   FROM (SELECT s.available_at, s.route, row_number() OVER (ORDER BY s.available_at ROWS CURRENT ROW) AS n
         FROM {schema}.delivery_state s
-        WHERE s.disposition = 0 AND s.hold = 0 AND s.attempt < s.max_attempts AND s.available_at > after) s
+        WHERE s.disposition = 0 AND s.hold = 0 AND s.attempt + 0 < s.max_attempts AND s.parked IS NOT TRUE
+          AND s.available_at > after) s
   WHERE s.route = ANY (of_routes) OR s.n + 0 = most LIMIT 1;
 END
 $$;

@@ -110,6 +110,10 @@ BEGIN
       SELECT g.states, g.weights, g.limits, g.opens INTO states, weights, limits, opens
       FROM {schema}.gates_over_1(of_route, of_lane, step.f_share, step.f_flow, c.now_us, false) g;
       c := {schema}.lock_limits_1(c, states, limits, opens);
+      IF 2 = ANY (states) OR 0 = ANY (c.gate_rooms) THEN
+        PERFORM {schema}.park_1(c, of_route, of_lane, step.f_share, step.f_flow,
+                                {schema}.flows_to_park_1(c, states, limits, opens));
+      END IF;
     END IF;
     limited := c.gated AND 1 = ANY (states);
 
@@ -137,6 +141,9 @@ BEGIN
         EXIT WHEN room - c.room >= rest;
       END LOOP;
     ELSE
+      IF c.gated AND {schema}.unpark_quotas_1(of_lane, step.f_flow, dealt.f_quota, c.now_us) THEN
+        step.f_head := NULL;               -- an unparked delivery may now be first
+      END IF;
       took := {schema}.take_1(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, step.f_head, rest, c.now_us,
                               low_flows, low_ats);
       counts := took.counts;
@@ -271,6 +278,9 @@ BEGIN
     END IF;
   END LOOP;
   IF amount > 0 THEN
+    IF c.gated THEN
+      PERFORM {schema}.unpark_quotas_1(of_lane, ARRAY[of_flow], ARRAY[amount], c.now_us);
+    END IF;
     -- SKIP LOCKED does not skip our own locks, so exclude the rows already selected.
     SELECT array_agg(d.ctid), array_agg(d.seq) INTO places, seqs FROM (
       SELECT s.ctid, s.seq FROM {schema}.delivery_state s
@@ -293,7 +303,7 @@ BEGIN
     c.busy_done := {schema}.asked_anew_1(c.busy_done, c.busy_routes, c.busy_lanes, of_route, of_lane);
   END IF;
   IF c.selected <> '{}' THEN
-    c.leased := c.leased || {schema}.lease_1(c.worker, c.selected, c.now_us, c.lease_us);
+    c.leased := c.leased || {schema}.lease_2(c);
     c.selected := '{}';
   END IF;
 END

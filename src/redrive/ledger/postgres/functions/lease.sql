@@ -10,23 +10,24 @@ BEGIN
 END
 $$;
 
--- Lease deliveries and count an attempt for each. The rows must be locked, so that their ctids are stable.
-CREATE OR REPLACE FUNCTION {schema}.lease_1(by_worker int, got tid[], now_us bigint, lease_us bigint) RETURNS bigint[]
+-- Lease a claim's selected deliveries and count an attempt for each. They are locked, so their ctids are stable.
+CREATE OR REPLACE FUNCTION {schema}.lease_2(c {schema}.claim) RETURNS bigint[]
 LANGUAGE plpgsql AS $$
 DECLARE
   seqs bigint[];
 BEGIN
   WITH s AS (
     UPDATE {schema}.delivery_state s
-    SET disposition = 1, attempt = s.attempt + 1, fence = s.fence + 1, leased_by = by_worker,
-        leased_until = now_us + lease_us, started_at = now_us
-    WHERE s.ctid = ANY (got) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
+    SET disposition = 1, attempt = s.attempt + 1, fence = s.fence + 1, leased_by = c.worker,
+        leased_until = c.now_us + c.lease_us, started_at = c.now_us, parked = NULL, limited = s.seq = ANY (c.limited_seqs)
+    WHERE s.ctid = ANY (c.selected) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
     RETURNING s.seq
   )
   SELECT coalesce(array_agg(s.seq), '{}') INTO seqs FROM s;
   RETURN seqs;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.lease_2 TO PUBLIC;   -- see claim_parking.sql
 
 -- Return active leases in the format of a claim's result.
 CREATE OR REPLACE FUNCTION {schema}.leases_1(of_seqs bigint[])

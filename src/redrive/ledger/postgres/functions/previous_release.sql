@@ -1,5 +1,11 @@
 -- Compatibility wrappers for the workers and producers of earlier releases. A later breaking migration drops them.
 
+-- 0.6.0 refuses a ledger without this function.
+CREATE OR REPLACE FUNCTION {schema}.lease_1(by_worker int, got tid[], now_us bigint, lease_us bigint) RETURNS bigint[]
+LANGUAGE sql AS $$
+  SELECT {schema}.lease_2({schema}.add_selected_1({schema}.new_claim_1(by_worker, lease_us, now_us, 0, false), got, NULL, NULL))
+$$;
+
 -- 0.2.0 cannot handle a refused result, so queue depth limits are not enforced.
 CREATE OR REPLACE FUNCTION {schema}.accept_1(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
                                              hashes bytea, payloads bytea, ends int[], policies text, path text,
