@@ -77,8 +77,9 @@ class Dialler:
         endpoint = pool.endpoint
         try:
             context = self._tls_context(endpoint)
-            addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
+            # This step paces a burst, which would otherwise start a lookup thread for every host at once.
             session = None if context is None else await self._start_handshake(context, endpoint, total_at)
+            addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
             sock = await self._connect_any(endpoint, addresses, timeouts, total_at)
             if session is not None:
                 await self._finish_handshake(session, sock, min(pools.loop.time() + timeouts.tls, total_at))

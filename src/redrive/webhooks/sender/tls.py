@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import ssl
+import sys
 from collections import OrderedDict
 from pathlib import Path
 from typing import Final
@@ -86,12 +88,22 @@ def _file_stamp(path: str | None) -> tuple[int, int, int] | None:
     return stat.st_mtime_ns, stat.st_size, stat.st_ino
 
 
+def _load_system_authorities(context: ssl.SSLContext) -> None:
+    """Trust the default CA file and directory. Unless they are named, OpenSSL 3 lists the directory per handshake."""
+    paths = ssl.get_default_verify_paths()
+    if sys.platform == "linux" and paths.capath is not None:
+        with contextlib.suppress(OSError):
+            context.load_verify_locations(paths.cafile, paths.capath)
+            return
+    context.load_default_certs(ssl.Purpose.SERVER_AUTH)
+
+
 def _create_context(tls: Tls) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # verifies the chain and the host name
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     if tls.ca_file is None:
-        context.load_default_certs(ssl.Purpose.SERVER_AUTH)
+        _load_system_authorities(context)
         if not context.cert_store_stats()["x509_ca"] and not _has_ca_directory():
             raise NoAuthorities
     else:
