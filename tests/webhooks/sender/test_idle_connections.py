@@ -71,7 +71,7 @@ class Traffic:
 
     async def send(self, host: int = 0, body: bytes = b"{}") -> Any:
         target = endpoint(self.port, f"h{host}.hooks.example", scheme="https", tls=self.client_tls, guard=only_receiver)
-        return await self.sender.send(request(target, body, timeouts=LONG))
+        return await self.sender.send(request(target, body, timeouts=LONG, max_response_body=65_536))
 
     async def wait(self, seconds: float) -> None:
         steps = max(1, round(seconds * 2))
@@ -149,10 +149,45 @@ def test_no_request_is_written_as_the_receiver_closes(run, tls, timeout_s, annou
 def test_learning_a_timeout_costs_one_handshake_even_as_the_gaps_grow(run, tls):
     async def main() -> None:
         async with open_traffic(tls) as traffic:
-            for gap_s in (5, 8, 20, 50, 0):
+            for gap_s in (3.2, 5, 8, 20, 50, 0):
                 await traffic.deliver(1, gap_s)
             assert traffic.handshakes == 2
 
+    run(main())
+
+
+@both_loops
+def test_retired_connection_closes_soon_if_its_replacement_gets_no_response(run, tls, monkeypatch):
+    """The receiver may serve only one connection at a time."""
+
+    async def main() -> None:
+        async with open_traffic(tls) as traffic:
+            await traffic.deliver(1, every_s=5)
+            monkeypatch.setattr(ReceiverConnection, "data_received", lambda self, data: None)
+            sending = asyncio.create_task(traffic.send())
+            await traffic.wait(2)
+            assert traffic.sender.connections == 2
+            await traffic.wait(2)
+            assert traffic.sender.connections == 1
+            sending.cancel()
+            await asyncio.wait([sending])
+
+    run(main())
+
+
+@both_loops
+def test_response_of_many_records_can_end_with_close_notify(run, tls, monkeypatch):
+    body = bytes(range(256)) * 200
+
+    def respond(self: ReceiverConnection, data: bytes) -> None:
+        self.transport.write(b"HTTP/1.1 200 OK\r\n\r\n" + body)
+        self.transport.close()
+
+    async def main() -> None:
+        async with open_traffic(tls) as traffic:
+            assert await traffic.send() == Response(200, (), body)
+
+    monkeypatch.setattr(ReceiverConnection, "data_received", respond)
     run(main())
 
 

@@ -224,11 +224,19 @@ class Pools:
             idle_s = self._idle_time(connection)
             if now >= connection.max_age_at or (idle_s > PROBE_AFTER_S and connection.is_unreachable()):
                 connection.close()
-            elif idle_s < self._idle_timeouts.reusable_s(pool.endpoint, connection.announced_timeout_s, now):
+            elif self._is_within_timeout(connection, idle_s, now):
                 return True
             else:
                 self._retire(pool.idle.pop())
         return False
+
+    def _is_within_timeout(self, connection: SenderConnection, idle_s: float, now: float) -> bool:
+        pool, timeouts, announced_s = connection.pool, self._idle_timeouts, connection.announced_timeout_s
+        if idle_s < timeouts.reusable_s(pool.endpoint, announced_s, now):
+            return True
+        if pool.retired and pool.retired[0].is_alive():
+            timeouts.record_survival(pool.endpoint, self._idle_time(pool.retired[0]))
+        return idle_s < timeouts.reusable_s(pool.endpoint, announced_s, now)
 
     def acquire_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""

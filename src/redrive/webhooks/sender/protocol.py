@@ -60,7 +60,7 @@ class SenderConnection(asyncio.Protocol):
         "_cached_head",
         "_chunked",
         "_complete",
-        "_first_seq_at",
+        "_descriptor",
         "_has_extra_data",
         "_head_done",
         "_headers",
@@ -113,8 +113,9 @@ class SenderConnection(asyncio.Protocol):
         """The future for the result of the request in flight, or None if the connection is idle."""
         self._transport: asyncio.Transport | None = None
         self._parser = httptools.HttpResponseParser(self)
+        self._descriptor = sock.fileno()
         self._poll = select.poll()
-        self._poll.register(sock.fileno(), select.POLLIN)
+        self._poll.register(self._descriptor, select.POLLIN)
         self._broken: str | None = None
         self._cached_head: _CachedHead | None = None
         """An earlier response's status line and headers, so that identical ones need no parsing."""
@@ -128,10 +129,7 @@ class SenderConnection(asyncio.Protocol):
 
     def fileno(self) -> int:
         """Return the socket's file descriptor, or -1 if the connection is not open."""
-        if self._transport is None or self._transport.is_closing():
-            return -1
-        sock = self._transport.get_extra_info("socket")
-        return -1 if sock is None else int(sock.fileno())
+        return -1 if self._transport is None or self._transport.is_closing() else self._descriptor
 
     def readable(self) -> bool:
         """Return whether the socket has data, an EOF or a reset that the event loop has not processed yet."""
@@ -140,10 +138,11 @@ class SenderConnection(asyncio.Protocol):
 
     def is_unreachable(self) -> bool:
         """Return whether the peer has stopped acknowledging TCP keepalive probes."""
-        transport = self._transport
-        if transport is None or transport.is_closing():
-            return False
-        return has_missed_probe(transport.get_extra_info("socket"))
+        return self.fileno() >= 0 and has_missed_probe(self._descriptor)
+
+    def is_alive(self) -> bool:
+        """Return whether the peer still keeps this unused connection open."""
+        return not (self.readable() or self.is_unreachable())
 
     def abort(self) -> None:
         """Close immediately and free the slot. The future of any request in flight is abandoned."""
@@ -201,10 +200,10 @@ class SenderConnection(asyncio.Protocol):
     def expire(self) -> None:
         """Time out the current request, or let the pool decide about an idle connection."""
         if self.waiter is None:
-            if self.readable() or self.is_unreachable():
-                self.close()
-            else:
+            if self.is_alive():
                 self.pools.outlived(self)
+            else:
+                self.close()
         elif self._head_done:
             self._finish_response(truncated=True, reuse=False)
         else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import socket
 import struct
@@ -24,10 +25,17 @@ def enable_probes(sock: socket.socket) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, _IDLE_OPTION, PROBE_AFTER_S)
 
 
-def has_missed_probe(sock: socket.socket) -> bool:
-    """Return whether the reply to a probe is overdue. Only Linux reports this."""
+def has_missed_probe(descriptor: int) -> bool:
+    """Return whether the reply to an open socket's probe is overdue. Only Linux reports this."""
     if sys.platform == "linux":
-        with contextlib.suppress(OSError, struct.error):
-            probes, silent_ms = _TCP_INFO.unpack(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
+        try:
+            sock = _socket.socket(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)  # cheaper than uvloop's wrapper
+            try:
+                tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            finally:
+                sock.detach()
+            probes, silent_ms = _TCP_INFO.unpack(tcp_info)
             return bool(probes and silent_ms >= 1000 * (PROBE_AFTER_S + _REPLY_S))
+        except (OSError, struct.error):
+            pass
     return False

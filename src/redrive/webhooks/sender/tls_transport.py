@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from typing import Any, Final, cast
+from typing import Final, cast
 
 RECORD_BYTES: Final = 16_384
 """The most data in one TLS record. OpenSSL's memory buffers never shrink, so they get no more than this at a time."""
@@ -52,7 +52,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def close(self) -> None:
         """Send ``close_notify`` and close, without waiting for the peer's (RFC 8446, 6.1)."""
-        with contextlib.suppress(ssl.SSLError):
+        with contextlib.suppress(OSError):
             self._session.ssl_object.unwrap()
         self._send(self._session.outgoing.read())
         if self._transport.get_write_buffer_size():
@@ -68,9 +68,6 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def get_write_buffer_size(self) -> int:
         return self._transport.get_write_buffer_size()
-
-    def get_extra_info(self, name: str, default: Any = None) -> Any:
-        return self._transport.get_extra_info(name, default)
 
     # -- asyncio.Protocol ------------------------------------------------------------------------
 
