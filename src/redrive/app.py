@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
@@ -13,7 +14,8 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
-from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.ledger.base import PublishRequest
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
@@ -208,14 +210,15 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
             self._cleanup_policies.close()
         super().close()
 
-    def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
-        request = super()._job_request(specs, allow_unknown, connection)
-        # A job's failures count against its destination, so a tenant's job must not name another tenant's webhook.
-        webhook_targets = {(job.destination, job.tenant) for job in request.items if job.destination.startswith("dst_")}
-        for destination, tenant in webhook_targets:
-            if tenant != "default" and is_id(destination):
+    def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
+        """Refuse a job that names another tenant's webhook destination, against which its failures would count."""
+        if not targets:
+            return
+        destination_ids = json.dumps([destination for destination, _ in targets])
+        owned_targets = self.ledger.lookup_sync(lambda tx: tx.rows(sql("destination_owners"), (destination_ids,)))
+        for destination, tenant in targets.difference(owned_targets):
+            if is_id(destination):
                 self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
-        return request
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""

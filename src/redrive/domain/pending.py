@@ -62,9 +62,24 @@ class PendingTiming(NamedTuple):
             remaining_us = min(self.max_age, self.deadline_at - max(self.due_at, now))
             return self._replace(due_at=due_at, deadline_at=max(self.deadline_at, due_at + remaining_us))
         if due_at >= self.deadline_at:
-            raise Conflict(
-                "the pending job is being retried, and would reach its maximum age before the new time",
-                param="if_pending",
-                hint="nothing was enqueued; choose an earlier time, or cancel the pending job first",
-            )
+            raise past_deadline_error()
         return self._replace(due_at=max(self.due_at, due_at))
+
+
+def past_deadline_error() -> Conflict:
+    """Build the error for rescheduling a retry to a time after its deadline."""
+    return Conflict(
+        "the pending job is being retried, and would reach its maximum age before the new time",
+        param="if_pending",
+        hint="nothing was enqueued; choose an earlier time, or cancel the pending job first",
+    )
+
+
+def changed_payload_error(handler: str, key_text: str, merge: Merge | None) -> Conflict:
+    """Build the error for a job of a merging call whose key is in use with another payload."""
+    fix = 'pass if_pending="replace"' if merge else "use a new key"
+    return Conflict(
+        f"handler {handler!r} already has a job with key {key_text!r} and a different payload",
+        param="key",
+        hint=f"nothing was enqueued; {fix} for a changed payload",
+    )

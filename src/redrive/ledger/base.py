@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
 from redrive.domain.ports import RenewalResult, WorkLedger
@@ -58,6 +58,39 @@ class PublishRequest(WriteRequest[list[PublishResult]]):
 
     events: Sequence[EventToInsert]
     fan_out: FanOutOf
+    is_unresolved: bool = field(default=False, kw_only=True)
+    """Whether the events' destinations are unchecked names or IDs. The ledger raises ``NotFound`` for unknown ones."""
+
+
+class NewBatch(NamedTuple):
+    """The properties of a batch to create."""
+
+    tenant: str
+    key_text: str | None
+    digest: bytes
+    callbacks: Mapping[str, EnqueueRequest]
+
+
+class StoredBatch(NamedTuple):
+    """The result of a :class:`BatchRequest`. If any member has a conflict or a refusal, nothing was stored."""
+
+    is_new: bool
+    number: int
+    added_count: int
+    results: list[EnqueueResult]
+    """One for each job, or none if the batch to create already existed."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchRequest(WriteRequest[StoredBatch | None]):
+    """A request to create a batch, or without ``new_batch`` to extend one, in one statement. Only for PostgreSQL.
+
+    The result is None, with nothing stored, if the caller must write the batch step by step.
+    """
+
+    batch_id: bytes
+    members: EnqueueRequest
+    new_batch: NewBatch | None
 
 
 class Ledger(WorkLedger, Protocol):
@@ -144,6 +177,14 @@ class Ledger(WorkLedger, Protocol):
 
     def peek_sync(self, query: Callable[[Any], T]) -> T:
         """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
+        ...
+
+    def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
+        """Run a ``query(tx)`` of index lookups in one round trip each, optionally in the caller's transaction."""
+        ...
+
+    async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
+        """Run :meth:`lookup_sync`'s kind of query in the caller's transaction on an async connection."""
         ...
 
     async def read(self, query: Callable[[Any], T]) -> T:

@@ -2,6 +2,9 @@
 
 Jobs are validated in chunks and spooled to a temporary file before the transaction begins. Memory use is therefore
 flat, the caller's iterator never runs while redrive holds a lock, and a transaction can be repeated after a failover.
+
+On PostgreSQL, a batch is first offered to the ledger as one request. The operations here write it step by step: on
+SQLite, when it is too large to hold in memory, and in the rare cases that the ledger declines.
 """
 
 from __future__ import annotations
@@ -21,14 +24,14 @@ from weakref import WeakKeyDictionary
 
 from redrive import tracing
 from redrive.domain import identity
-from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
-from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
+from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, NewBatch, StoredBatch
 from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
@@ -39,10 +42,12 @@ from redrive.process.dry_run import current_dry_run
 from redrive.process.running_job import running_job
 from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
-from redrive.producer.producer import MIB, Producer
+from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
 
 CHUNK_SIZE: Final = 1000
+_MAX_JOINED_MIB: Final = 2
+"""The size of the spool up to which several chunks become one statement in the caller's transaction."""
 _DEFAULT_TENANT: Final = "default"
 
 
@@ -78,6 +83,8 @@ class BatchDraft:
         self._chunk_count = 0
         self._first_handler: str | None = None
         self._callbacks: dict[str, EnqueueRequest] = {}
+        self._new_batch: NewBatch | None = None
+        self._webhook_targets: set[tuple[str, str]] = set()
         self._policies: dict[int, Policy] = {}
         self._digest = hashlib.sha256()
         self._adding_job = running_job() if batch_id else None
@@ -151,7 +158,8 @@ class BatchDraft:
                     param="tenant",
                     hint="nothing was enqueued; create one batch for each tenant",
                 )
-            request = self._producer._job_request(specs, self._allow_unknown, self._connection)
+            request = self._producer._prepare_jobs(specs, self._allow_unknown, self._connection)
+            self._webhook_targets |= webhook_targets(request.items)
             chain.result = created_jobs(request.items) if self._producer.hooks.registered.enqueue else []
         self._digest.update(b"".join([item.handler.encode() + item.payload_hash for item in request.items]))
         policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
@@ -176,12 +184,23 @@ class BatchDraft:
         """Whether the running job has added keyless members in a transaction that it may have rolled back."""
         return bool(self._additions.unconfirmed)
 
-    def forget_rolled_back(self, tx: Tx, now: int) -> int:
+    def forget_rolled_back(self, tx: Tx, now: int = 0) -> int:
         """Free the keys of rolled-back members, so that repeating their call gives them the same keys. Returns 0."""
         calls = self._additions.unconfirmed
         while calls and tx.rows(sql("batch_member_find"), calls[-1][:2])[0][0] is None:
             self._additions.counts.subtract(calls.pop()[2])
         return 0
+
+    def detect_rollbacks(self) -> None:
+        """Run :meth:`forget_rolled_back` in the caller's transaction, if there is one."""
+        self._ledger.lookup_sync(self.forget_rolled_back, self._transaction())
+
+    async def detect_rollbacks_async(self) -> None:
+        """Run :meth:`detect_rollbacks` without blocking the event loop."""
+        if self._connection is None:
+            await self._producer._call_in_thread(self.detect_rollbacks)
+        else:
+            await self._ledger.lookup_in_async(self.forget_rolled_back, self._connection)
 
     # Writing.
 
@@ -194,6 +213,7 @@ class BatchDraft:
         )
         key_text = None if is_keyless else identity.key_text(key)  # type: ignore[arg-type]
         self.batch_id, digest = identity.to_text(batches.PREFIX, raw_id), self._digest.digest()
+        self._new_batch = NewBatch(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
 
         def operation(tx: Tx, now: int) -> int:
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
@@ -232,9 +252,15 @@ class BatchDraft:
 
     def commit(self, operation: Operation[int]) -> int:
         """Run :meth:`create`'s operation or :meth:`extend`, in the caller's transaction if there is one."""
+        self._producer._check_webhook_targets(self._webhook_targets)
         with self._producer.rejections:
+            connection = self._transaction()
+            if request := self._as_one_request(operation, connection):
+                ledger = self._ledger
+                stored = ledger.submit(request, {}) if connection is None else ledger.submit_in(connection, request)
+                if stored is not None:
+                    return self._finish(self._result_of(request, stored), is_committed=connection is None)
             self._store_policies()
-            connection = self._producer.current_transaction() if self._connection is None else self._connection
             if connection is None:
                 return self._finish(self._ledger.transact_sync(operation, "enqueue"), is_committed=True)
             return self._finish(self._ledger.run_in(connection, self._in_savepoint(operation)))
@@ -243,9 +269,51 @@ class BatchDraft:
         """Run :meth:`commit` without blocking the event loop."""
         if self._connection is None:  # waiting for a lock must not occupy the ledger threads that a worker needs
             return await self._producer._call_in_thread(self.commit, operation)
+        if self._webhook_targets:
+            await asyncio.to_thread(self._producer._check_webhook_targets, self._webhook_targets)
         with self._producer.rejections:
+            request = self._as_one_request(operation, self._connection)
+            if request and (stored := await self._ledger.submit_in_async(self._connection, request)):
+                return self._finish(self._result_of(request, stored))
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
+
+    def _transaction(self) -> Any:
+        """Return the connection of the caller's transaction, or None."""
+        return self._producer.current_transaction() if self._connection is None else self._connection
+
+    def _as_one_request(self, operation: Operation[int], connection: Any) -> BatchRequest | None:
+        """Return the request that has the operation's effect, or None if the operation itself must run."""
+        is_write = self._new_batch is not None or operation == self.extend
+        if not is_write or not opening.is_postgres(self._producer.url) or current_dry_run() is not None:
+            return None
+        if self._chunk_count > 1 and (connection is None or self._spool.tell() > _MAX_JOINED_MIB * MIB):
+            return None
+        items = [item for request in self._requests() for item in request.items]
+        path, producer = self._producer._path_of(self._connection), self._producer.producer
+        return BatchRequest(
+            path=path,
+            producer=producer,
+            batch_id=identity.from_text(batches.PREFIX, self.batch_id),
+            members=MergingEnqueueRequest(path, producer, items, is_for_batch=True),
+            new_batch=self._new_batch,
+        )
+
+    def _result_of(self, request: BatchRequest, stored: StoredBatch) -> int:
+        """Return the value that the request's operation would have returned, or raise its error."""
+        if stored.results:
+            self._note_results(stored.number, request.members.items, stored.results)
+        return stored.added_count if request.new_batch is None else int(stored.is_new)
+
+    def _note_results(self, batch: int, items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> None:
+        """Raise for a conflict or a full queue. Otherwise, keep the results that :meth:`_finish` needs."""
+        if any(result.decided is not AcceptResult.CREATED for result in results):
+            to_jobs(items, results)
+        for item, result in zip(items, results, strict=True):
+            if result.decided is AcceptResult.CREATED and item.merge is None:  # a merged job can be replaced
+                self._new_member = (batch, result.delivery_id)
+            if tracing.active is not None:
+                self._traced.append((item.handler, result))
 
     def _store_policies(self) -> None:
         """Commit new retry policies first. On PostgreSQL, an uncommitted one would block other producers."""
@@ -290,17 +358,12 @@ class BatchDraft:
             results = self._ledger.submit_own(tx, now, request)
             pairs = list(zip(request.items, results, strict=True))
             created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]
-            if len(created) < len(pairs):
-                _check_total_depth(results, enqueued)
-                to_jobs(request.items, results)  # raises for a conflict or a full queue
+            _check_total_depth(results, enqueued)
+            self._note_results(batch, request.items, results)
             added_count += add_members(tx, batch, pairs)
-            if irreplaceable := next((result for item, result in created if item.merge is None), None):
-                self._new_member = (batch, irreplaceable.delivery_id)
             newest_seq = max([newest_seq, *(result.seq for _, result in created)])
             for kind in ("tenant", "handler", "destination"):
                 enqueued.update((kind, getattr(item, kind)) for item, _ in created)
-            if tracing.active is not None:
-                self._traced += [(item.handler, result) for item, result in pairs]
         return added_count, newest_seq
 
 

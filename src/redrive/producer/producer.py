@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import partial
 from operator import attrgetter
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
@@ -33,7 +32,7 @@ from redrive.process import fork
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
-from redrive.process.threads import call_within, to_daemon_thread
+from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
@@ -76,6 +75,13 @@ def _emit_spans(request: WriteRequest[T], results: T, started_ns: int) -> T:
             ]
         tracing.active.accepted(named_results, started_ns)
     return results
+
+
+def webhook_targets(items: Iterable[NewDelivery]) -> set[tuple[str, str]]:
+    """Return the destination and tenant of the tenants' jobs that may name a webhook destination."""
+    return {
+        (job.destination, job.tenant) for job in items if job.destination.startswith("dst_") and job.tenant != "default"
+    }
 
 
 def _process_name() -> str:
@@ -413,6 +419,15 @@ class Producer:
         return to_jobs(request.items, await self._submit_async(request, connection))
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        request = self._prepare_jobs(specs, allow_unknown, connection)
+        self._check_webhook_targets(webhook_targets(request.items))
+        return request
+
+    def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
+        """Check the result of :func:`webhook_targets`, in an application that manages destinations."""
+
+    def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        """Validate jobs and build their request, without accessing the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         items = self.rejections.count_error(
             lambda: [prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
@@ -533,11 +548,7 @@ class Producer:
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
-        events = list(events)
-        if any(event.destination is not None for event in events):  # looking it up blocks
-            request = await to_daemon_thread(self._event_request, events, connection)
-        else:
-            request = self._event_request(events, connection)
+        request = self._event_request(events, connection)
         return to_publications(request.events, await self._submit_async(request, connection))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
@@ -550,11 +561,13 @@ class Producer:
         prepared = self.rejections.count_error(
             lambda: [publish.prepare_event(event, self.max_payload_bytes) for event in events]
         )
-        if any(event.destination is not None for event in prepared):
-            resolve = partial(publish.resolve_destinations, events=prepared)
-            prepared = self.rejections.count_error(lambda: self.ledger.read_sync(resolve))
         return PublishRequest(
-            self._path_of(connection), self.producer, prepared, fan_out, is_ordered=any(map(_ORDERING, prepared))
+            self._path_of(connection),
+            self.producer,
+            prepared,
+            fan_out,
+            is_ordered=any(map(_ORDERING, prepared)),
+            is_unresolved=any(event.destination is not None for event in prepared),
         )
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:

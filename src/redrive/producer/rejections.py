@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
-from redrive.errors import Conflict, RedriveError, TooMuchWaiting
+from redrive.errors import Conflict, NotFound, RedriveError, TooMuchWaiting
 from redrive.process.dry_run import current_dry_run
 
 T = TypeVar("T")
@@ -27,8 +27,8 @@ class RejectionCounter:
         """Count a conflict or full queue that the ledger raises, since it has undone its own record of them."""
 
     def __exit__(self, kind: object, exc: BaseException | None, traceback: object) -> None:
-        """Count a conflict or full queue raised in the block, because the ledger's own record of it was undone."""
-        if isinstance(exc, Conflict | TooMuchWaiting):
+        """Count a conflict, full queue or unknown destination raised in the block. The ledger has no record of it."""
+        if isinstance(exc, Conflict | TooMuchWaiting) or (isinstance(exc, NotFound) and exc.param == "destination"):
             self._add({exc.code: 1})
 
     def count_error(self, check: Callable[[], T]) -> T:

@@ -60,7 +60,7 @@ class Batch:
         """
         with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
-                draft.commit(draft.forget_rolled_back)
+                draft.detect_rollbacks()
             draft.collect(specs)
             return draft.commit(draft.extend)
 
@@ -70,7 +70,7 @@ class Batch:
         """Enqueue more members without blocking the event loop. See :meth:`add`."""
         with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
-                await draft.commit_async(draft.forget_rolled_back)
+                await draft.detect_rollbacks_async()
             await draft.collect_async(specs)
             return await draft.commit_async(draft.extend)
 

@@ -19,9 +19,9 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_type, check_label, tenant_name, utc_us
-from redrive.errors import InvalidInput, NotFound, PayloadInvalid, PayloadTooLarge
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
-from redrive.ledger.tables import destinations
+from redrive.ledger.tables.event_targets import resolve_destinations as resolve_destinations
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut
 
@@ -94,26 +94,6 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
         None if event.destination is None else check_label(event.destination, "destination"),
         parse_ordering(None, event.sequence, event.on_dead),
     )
-
-
-def resolve_destinations(tx: Tx, events: Sequence[EventToInsert]) -> list[EventToInsert]:
-    """Replace each event's destination with its ID. Raises :class:`NotFound` unless the event's tenant owns it."""
-    targets = {(event.tenant, event.destination) for event in events}
-    ids = {(tenant, name): None if name is None else _destination_id(tx, tenant, name) for tenant, name in targets}
-    return [event._replace(destination=ids[event.tenant, event.destination]) for event in events]
-
-
-def _destination_id(tx: Tx, tenant: str, name: str) -> str:
-    row = destinations.find(tx, name) if name.startswith("dst_") else None
-    if row is None or row.tenant != tenant:
-        row = destinations.find_by_name(tx, tenant, name)
-    if row is None:
-        raise NotFound(
-            f"tenant {tenant!r} has no destination {name!r}",
-            param="destination",
-            hint="nothing was published; pass the name or ID of one of that tenant's destinations or endpoints",
-        )
-    return row.destination_id
 
 
 def _identify(event: Event) -> tuple[bytes, Key]:

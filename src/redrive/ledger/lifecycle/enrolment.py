@@ -84,6 +84,10 @@ def _new_members(request: WriteRequest[Any], results: Any) -> Iterator[_NewMembe
 
 
 def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
+    if tx.dialect == "postgres":
+        orderings = json.dumps([member.ordering._asdict() for member in members])
+        tx.rows(sql("order_enrol"), (int_array(tx, (member.seq for member in members)), orderings))
+        return
     seqs = sorted(member.seq for member in members)
     waiting = {row[0]: row for row in tx.rows(sql("order_candidates"), (int_array(tx, seqs),))}
     member_rows, queue_rows = [], []
@@ -99,9 +103,6 @@ def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
             queue_row = (seq, sequence_id(tenant, destination, ordering.sequence), ordering.position or place)
             member_rows.append((*queue_row, int(ordering.blocks_when_dead), ordering.sequence))
         queue_rows.append(queue_row)
-    if tx.dialect == "postgres":  # a function, so that restricted producers need no further grants
-        tx.rows(sql("order_enrol"), (json.dumps(member_rows), json.dumps(queue_rows)))
-        return
     tx.run(sql("order_block_new"), (int_array(tx, waiting), ledger_now(tx, 0)))
     tx.run(sql("order_members_add"), (json.dumps(member_rows),))
     tx.run(sql("order_queue_add"), (json.dumps(queue_rows),))

@@ -2,6 +2,8 @@
 
 Two locks last until the producer's transaction ends. The lock on the key orders its producers. The lock on the pending
 job makes workers skip it, so that the job cannot start before the producer's own changes are visible.
+
+PostgreSQL applies the same rules in ``postgres/functions/pending.sql``, which saves the round trips.
 """
 
 from __future__ import annotations
@@ -15,8 +17,7 @@ from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, Ho
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.ordering import Ordering
-from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
-from redrive.errors import Conflict
+from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming, changed_payload_error
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
@@ -129,12 +130,7 @@ class _Merger:
         results = self.insert(EnqueueRequest(self.order.path, self.order.producer, items))
         for item, result in zip(items, results, strict=True):
             if result.decided is AcceptResult.CONFLICT:
-                fix = 'pass if_pending="replace"' if item.merge else "use a new key"
-                raise Conflict(
-                    f"handler {item.handler!r} already has a job with key {item.key_text!r} and a different payload",
-                    param="key",
-                    hint=f"nothing was enqueued; {fix} for a changed payload",
-                )
+                raise changed_payload_error(item.handler, item.key_text, item.merge)
             if result.refusal is not None:
                 raise queue_full_error(result.refusal, "enqueued")
             if result.decided is AcceptResult.CREATED:

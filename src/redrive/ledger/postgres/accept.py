@@ -5,22 +5,23 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import accumulate, groupby, starmap
+from itertools import accumulate, groupby, islice, starmap
 from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
-from redrive.domain.pending import Merge
+from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
 from redrive.domain.policy import Policy
 from redrive.domain.pools import route_name
-from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
-from redrive.ledger.lifecycle.enrolment import accept_ordered
-from redrive.ledger.lifecycle.merge import accept_merging
-from redrive.ledger.limits.admission import ENGINES_PATH, parse_rejection
+from redrive.errors import RedriveError
+from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
+from redrive.ledger.limits.admission import ENGINES_PATH, parse_rejection, queue_full_error
 from redrive.ledger.postgres.statements import array_literal
+from redrive.ledger.postgres.submit import CallRejected, JobRow, Part, call_function, encode_part
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.event_targets import unknown_destination_error
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
 
@@ -64,9 +65,14 @@ def keys_of(order: WriteRequest[Any]) -> Iterator[bytes]:
 
 def policies_of(order: WriteRequest[Any]) -> dict[int, str]:
     """Return the retry policies of a request's deliveries, keyed by version."""
-    if not isinstance(order, EnqueueRequest):
-        return {}
-    policies = list(map(_POLICY, order.items))
+    if isinstance(order, BatchRequest):
+        callbacks = order.new_batch.callbacks.values() if order.new_batch else ()
+        return _distinct_policies(item for request in (order.members, *callbacks) for item in request.items)
+    return _distinct_policies(order.items) if isinstance(order, EnqueueRequest) else {}
+
+
+def _distinct_policies(items: Iterable[NewDelivery]) -> dict[int, str]:
+    policies = list(map(_POLICY, items))
     # Remove duplicates by object identity, because hashing a policy is slow.
     return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))
 
@@ -77,15 +83,66 @@ def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
 
 
 def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
-    """Write one request in an open transaction, using one statement unless it merges or orders work.
+    """Write one request in an open transaction, using one statement.
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
     if isinstance(order, MergingEnqueueRequest):
-        return cast("R", accept_merging(tx, order, lambda part: write_request(tx, environment, part, mode)))
-    if order.is_ordered:
-        return accept_ordered(tx, order, lambda plain: write_request(tx, environment, plain, mode))
+        return cast("R", _accept_merging(tx, environment, order, mode))
     return write_requests(tx, environment, [order], mode, policies_of(order))[0]
+
+
+def _accept_merging(tx: Tx, environment: str, request: MergingEnqueueRequest, mode: int) -> list[EnqueueResult]:
+    payloads = bytearray()
+    parts = encode_parts(environment, request, mode, payloads)
+    try:
+        return decode_jobs(request.items, call_function(tx, sql("submit_jobs"), (json.dumps(parts), bytes(payloads))))
+    except CallRejected as rejection:
+        raise merge_error(rejection, request.items) from None
+
+
+def encode_parts(environment: str, request: EnqueueRequest, mode: int, payloads: bytearray) -> list[Part]:
+    """Divide a request into a part for each job that may merge and one for the others, appending to ``payloads``."""
+
+    def part_of(positions: list[int]) -> Part:
+        items = [request.items[position - 1] for position in positions]
+        policies = _distinct_policies(items)
+        params = _accept_params(environment, items, [1] * len(items), request.path, request.producer, mode, policies)
+        return encode_part(params, items, positions, payloads) | {"must_succeed": bool(merges)}
+
+    numbered_items = list(enumerate(request.items, 1))
+    # Locking in key order prevents deadlocks between calls.
+    merges = sorted((item.merge.key_id, position, item.merge) for position, item in numbered_items if item.merge)
+    is_for_batch = isinstance(request, MergingEnqueueRequest) and request.is_for_batch
+    parts = [
+        part_of([position]) | {"merge": merge._asdict() | {"key_id": key_id.hex(), "is_for_batch": is_for_batch}}
+        for key_id, position, merge in merges
+    ]
+    if unmerged_positions := [position for position, item in numbered_items if item.merge is None]:
+        parts.append(part_of(unmerged_positions))
+    return parts
+
+
+def decode_jobs(items: Sequence[NewDelivery], rows: Iterable[Sequence[Any]]) -> list[EnqueueResult]:
+    """Convert the rows of a ``submit_`` function to results."""
+    results = []
+    for row in map(JobRow._make, rows):
+        item = items[row.position - 1]
+        if item.merge is not None:
+            item = item._replace(delivery_id=bytes.fromhex(row.delivery_id))
+        result = _decode_enqueued(item, (row.position, row.seq, row.decided, row.rejection, row.state))
+        results.append(result if row.replaced is None else MatchedJob.of(result, replaced=bytes.fromhex(row.replaced)))
+    return results
+
+
+def merge_error(rejection: CallRejected, items: Sequence[NewDelivery]) -> RedriveError:
+    """Build the error for a rejected request that merges jobs."""
+    if rejection.reason == "past_deadline":
+        return past_deadline_error()
+    if rejection.reason == "refused" and (refusal := parse_rejection(rejection.details["limit"])):
+        return queue_full_error(refusal, "enqueued")
+    item = items[rejection.details["position"] - 1]
+    return changed_payload_error(item.handler, item.key_text, item.merge)
 
 
 def retry_mode(since: float) -> int:
@@ -159,6 +216,11 @@ def _accept(
     params = _accept_params(
         environment, items, call_numbers, first_request.path, first_request.producer, mode, policies
     )
+    if any(request.is_ordered for request in requests):
+        payloads = bytearray()
+        parts = json.dumps([encode_part(params, items, range(1, len(items) + 1), payloads)])
+        results = iter(decode_jobs(items, call_function(tx, sql("submit_jobs"), (parts, bytes(payloads)))))
+        return [list(islice(results, len(request.items))) for request in requests]
     rows = iter(tx.rows(*_with_options(sql("accept"), params, items)))
     return [
         [_decode_enqueued(item, row) for item, row in zip(request.items, rows, strict=False)] for request in requests
@@ -259,7 +321,7 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
     first_request = requests[0]
     params = (
         environment,
-        json.dumps([_event_header(event) for event in events]),
+        json.dumps([_event_header(event, request) for request in requests for event in request.events]),
         b"".join([event.event_id for event in events]),
         b"".join([event.payload_hash for event in events]),
         b"".join([event.payload for event in events]),
@@ -271,15 +333,21 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
         # Whether queue depth limits apply. Events that redrive generates itself are exempt.
         first_request.path != ENGINES_PATH,
     )
-    rows = iter(tx.rows(sql("publish"), params))
+    if any(request.is_ordered or request.is_unresolved for request in requests):
+        try:
+            rows = iter(call_function(tx, sql("submit_events"), params))
+        except CallRejected as rejection:
+            raise unknown_destination_error(*rejection.details) from None
+    else:
+        rows = iter(tx.rows(sql("publish"), params))
     return [
         [_decode_published(event, *row) for event, row in zip(request.events, rows, strict=False)]
         for request in requests
     ]
 
 
-def _event_header(event: EventToInsert) -> dict[str, Any]:
-    return {
+def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, Any]:
+    header: dict[str, Any] = {
         "key": event.event_key,
         "type": event.event_type,
         "tenant": event.tenant,
@@ -289,6 +357,11 @@ def _event_header(event: EventToInsert) -> dict[str, Any]:
         "occurred_at": event.occurred_at,
         "target": event.destination,
     }
+    if request.is_ordered and event.ordering is not None:
+        header["ordering"] = event.ordering._asdict()
+    if request.is_unresolved and event.destination is not None:
+        header["is_unresolved"] = True
+    return header
 
 
 def _decode_published(

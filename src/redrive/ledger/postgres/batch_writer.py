@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 import time
 from collections import Counter
@@ -78,9 +79,20 @@ class RequestWriter:
         Inserting them in the application's transaction would block other producers until it ended.
         """
         missing = {version: spec for version, spec in policies.items() if version not in self._stored_policies}
-        if missing:
-            self._transactions.write(lambda tx, now: tx.many(sql("policy_insert"), sorted(missing.items())), "policy")
-            self._stored_policies.update(missing)
+        if not missing:
+            return
+
+        def insert(tx: PostgresTx, now: int = 0) -> None:
+            tx.run(sql("policies_insert"), (json.dumps(missing),))
+
+        try:
+            with self._connections.use() as conn:
+                self._transactions.statement(conn, "policy", insert)
+        except LedgerError as exc:
+            if not _is_disconnect(exc):
+                raise
+            self._transactions.write(insert, "policy")  # this waits for the server, but takes more round trips
+        self._stored_policies.update(missing)
 
     def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         """Write a batch in one statement and set each request's result or error.

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
-_PREPARED: Final = frozenset({"accept", "publish", "reserve", "close_successes", "close_failures", "look"})
+_PREPARED: Final = frozenset(
+    {"accept", "publish", "submit_jobs", "submit_events", "reserve", "close_successes", "close_failures", "look"}
+)
 """The statements that run for every delivery. Each only calls a function, so its plan cannot go stale."""
 _NO_STREAMING: Final = {"stream_results": False}
 """Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""

@@ -26,6 +26,39 @@ SELECT ord, event_seq, decided, array_to_string(seqs, ','),
 FROM {schema}.publish_2($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
                         $9::text, $10::int, $11::boolean)
 
+-- name: submit_jobs (postgres)
+SELECT error_state, outcome FROM {schema}.submit_jobs_1($1::text::json, $2::bytea)
+
+-- name: submit_events (postgres)
+SELECT error_state, outcome
+FROM {schema}.submit_events_1($1::text, $2::text::jsonb, $3::bytea, $4::bytea, $5::bytea, $6::text, $7::text, $8::text,
+                              $9::text, $10::int, $11::boolean)
+
+-- name: submit_batch (postgres)
+SELECT error_state, outcome FROM {schema}.submit_batch_1($1::text::jsonb, $2::text::json, $3::bytea)
+
+-- name: no_statement_timeout (postgres)
+SELECT {schema}.set_local_1('statement_timeout', '0')
+
+-- name: policies_insert (postgres)
+-- $1 JSON object of specs by version
+INSERT INTO {schema}.policy (version, spec) SELECT key::bigint, value FROM json_each_text($1::text::json) ORDER BY 1
+ON CONFLICT (version) DO NOTHING
+
+-- name: destination_resolve
+-- The ID of the tenant's destination that has this ID, or else this name. $1 tenant $2 ID or name
+SELECT coalesce(
+  (SELECT destination_id FROM {schema}.destination WHERE destination_id = $2::text AND tenant || '' = $1::text),
+  (SELECT destination_id FROM {schema}.destination WHERE tenant = $1::text AND name = $2::text))
+
+-- name: destination_owners (postgres)
+-- Each destination ID and its tenant. $1 JSON array of IDs
+SELECT j.id, (SELECT tenant FROM {schema}.destination WHERE destination_id = j.id)
+FROM json_array_elements_text($1::text::json) j (id)
+
+-- name: destination_owners (sqlite)
+SELECT j.value, (SELECT tenant FROM destination WHERE destination_id = j.value) FROM json_each(?1) j
+
 -- name: identity_find
 SELECT seq, payload_hash FROM {schema}.identity WHERE delivery_id = $1::bytea
 

@@ -1,18 +1,14 @@
 -- Locks and sequences. The migration "ordering" describes the tables, and turns.sql the rule for turns.
 -- 30000000000000000 is domain.ordering.BLOCKED_OFFSET_US.
 
--- name: order_candidates (postgres)
--- The due time and destination of each new delivery that is still waiting. $1 seqs
-SELECT s.seq, s.available_at, (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq)
-FROM {schema}.delivery_state s WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0
-
 -- name: order_candidates (sqlite)
+-- The due time and destination of each new delivery that is still waiting. $1 seqs
 SELECT s.seq, s.available_at, (SELECT d.destination FROM delivery d WHERE d.seq = s.seq)
 FROM delivery_state s WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.disposition + 0 = 0
 
 -- name: order_enrol (postgres)
--- $1 the rows of order_members_add $2 the rows of order_queue_add
-SELECT 1 FROM {schema}.enrol_1($1::text::jsonb, $2::text::jsonb)
+-- $1 seqs $2 JSON array of their orderings
+SELECT 1 FROM {schema}.enrol_new_1($1::text::bigint[], ARRAY(SELECT jsonb_array_elements($2::text::jsonb)))
 
 -- name: order_block_new (sqlite)
 -- $1 seqs $2 now

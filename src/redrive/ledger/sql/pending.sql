@@ -13,19 +13,19 @@ UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at =
 
 -- name: pending_job
 -- An unfinished job as merge._PendingJob. Replayed jobs are excluded, because halting a replay withdraws them. $1 seq
-SELECT s.seq, d.delivery_id, i.payload_hash, d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
-       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt, s.available_at,
-       s.deadline_at - CASE WHEN s.blocked_at IS NULL THEN 0 ELSE 30000000000000000 END,
+SELECT s.seq, d.delivery_id, (SELECT i.payload_hash FROM {schema}.identity i WHERE i.delivery_id = d.delivery_id) AS payload_hash,
+       d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
+       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt AS attempts_left, s.available_at AS due_at,
+       s.deadline_at - CASE WHEN s.blocked_at IS NULL THEN 0 ELSE 30000000000000000 END AS deadline_at,
        s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
-                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted'),
-       s.blocked_at IS NOT NULL,
-       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint),
-       s.blocked_us IS NOT NULL,
+                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted') AS attempted,
+       s.blocked_at IS NOT NULL AS is_blocked,
+       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint) AS options,
+       s.blocked_us IS NOT NULL AS is_ordered,
        coalesce((SELECT max(t.at) FROM {schema}.transition t
-                 WHERE t.seq = $1::bigint AND t.kind = 'age_extended' AND t.category IS NULL), d.first_queued_at)
+                 WHERE t.seq = $1::bigint AND t.kind = 'age_extended' AND t.category IS NULL), d.first_queued_at) AS credited_at
 FROM {schema}.delivery_state s
 JOIN {schema}.delivery d ON d.seq = s.seq
-JOIN {schema}.identity i ON i.delivery_id = d.delivery_id
 WHERE s.seq = $1::bigint AND s.disposition + 0 <= 1 AND s.generation = 0
 
 -- name: pending_clock (postgres)

@@ -52,6 +52,7 @@ from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.tables.event_targets import resolve_destinations
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
@@ -237,6 +238,12 @@ class SqliteLedger:
                     conn.close()
                 else:
                     self._readers.append(conn)
+
+    def lookup_sync(self, query: Callable[[Tx], T], connection: Any = None) -> T:
+        return self.peek_sync(query) if connection is None else self.run_in(connection, lambda tx, now: query(tx))
+
+    async def lookup_in_async(self, query: Callable[[Tx], T], connection: Any) -> T:
+        return await self.run_in_async(connection, lambda tx, now: query(tx))
 
     def peek_sync(self, query: Callable[[Tx], T]) -> T:
         return self.read_sync(query)
@@ -459,8 +466,7 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
             with tx.savepoint() if any(map(may_be_refused, request.items)) else nullcontext():
                 return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
         assert isinstance(request, PublishRequest)
-        return enqueue.publish_all(
-            tx, now, request.events, request.fan_out, path=request.path, producer=request.producer
-        )
+        events = resolve_destinations(tx, request.events) if request.is_unresolved else request.events
+        return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
 
     return operation

@@ -1,0 +1,199 @@
+-- Merging a job into the pending job of its key. lifecycle/merge.py and domain/pending.py explain the rules, and apply
+-- them on SQLite with the same statements. tests/producer/test_backend_parity.py compares the two.
+
+-- Merge or store the single job of a part (see submit.sql), whose merge has key_id, mode, max_wait and is_for_batch.
+-- unenrolled has, by seq, the orderings that the call has not stored yet.
+--
+-- Return the row of store_part_1, with the ID of the replaced job and the seq of the pending job, or else of the new one.
+CREATE OR REPLACE FUNCTION {schema}.merge_job_1(part jsonb, payloads bytea, unenrolled jsonb) RETURNS record
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+DECLARE
+  draft        constant {schema}.delivery_kind :=
+                 json_populate_record(NULL::{schema}.delivery_kind, (part ->> 'kinds')::json -> 0);
+  of_key       constant bytea := decode(part #>> '{merge, key_id}', 'hex');
+  merge_mode   constant text := part #>> '{merge, mode}';
+  key_row      record;
+  job          record;
+  stored       record;
+  job_seq      bigint;
+  unfinished   bigint[] := '{}';
+  pending_seq  bigint;
+  now_us       bigint;
+  pauses       text;
+  max_age_us   bigint;
+  credited_end bigint;  -- the pending job's deadline, with its paused time so far
+  requested_at bigint;
+  new_due      bigint;
+  new_end      bigint;
+  successor    jsonb;
+BEGIN
+  {statement pending_key_lock(of_key)} INTO key_row;
+  {statement pending_clock(draft.handler, draft.tenant)} INTO now_us, pauses;
+  FOREACH job_seq IN ARRAY key_row.seq || translate(key_row.earlier, '[]', '{}')::bigint[] LOOP
+    CONTINUE WHEN job_seq = 0;
+    {statement pending_job(job_seq)} INTO job;
+    CONTINUE WHEN NOT FOUND;
+    unfinished := unfinished || job_seq;
+    CONTINUE WHEN pending_seq IS NOT NULL OR job.disposition <> 0;
+    max_age_us := draft.max_age;
+    IF job.policy_version <> draft.policy_version THEN
+      SELECT spec::json ->> 'max_age' INTO STRICT max_age_us FROM ({statement policy_find(job.policy_version)}) p;
+    END IF;
+    CONTINUE WHEN NOT job.is_blocked AND job.due_at <= now_us
+      AND {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
+    PERFORM FROM ({statement pending_job_lock(job_seq)}) locked;
+    CONTINUE WHEN NOT FOUND;
+    IF job.is_blocked THEN
+      {statement order_settle(job_seq, now_us)};
+    END IF;
+    pending_seq := job_seq;
+  END LOOP;
+  IF pending_seq IS NOT NULL THEN
+    {statement pending_job(pending_seq)} INTO job;
+    pending_seq := job.seq;  -- null if it was dead-lettered and replayed before the lock
+  END IF;
+  IF pending_seq IS NULL THEN
+    SELECT s.*, NULL::text AS replaced, s.seq AS matched_seq INTO stored FROM {schema}.store_part_1(part, payloads) s;
+    {statement pending_key_set(of_key, stored.seq, to_jsonb(unfinished), now_us)};
+    RETURN stored;
+  END IF;
+
+  IF part #> '{merge, is_for_batch}' = 'false' THEN
+    PERFORM FROM ({statement batch_member_share(job.seq)}) shared;
+  END IF;
+  credited_end := {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us);
+  requested_at := coalesce(draft.due, now_us + draft.delay);
+  new_due := job.due_at;
+  new_end := credited_end;
+  IF merge_mode = 'debounce' AND NOT job.attempted THEN
+    new_due := greatest(job.due_at, least(requested_at, key_row.first_at + (part #>> '{merge, max_wait}')::bigint,
+                                          credited_end - max_age_us / 2));
+  ELSIF merge_mode = 'reschedule' AND NOT job.attempted THEN
+    new_due := requested_at;
+    new_end := greatest(credited_end, requested_at + least(max_age_us, credited_end - greatest(job.due_at, now_us)));
+  ELSIF merge_mode = 'reschedule' THEN
+    IF requested_at >= credited_end THEN
+      PERFORM {schema}.reject_call_1('past_deadline');
+    END IF;
+    new_due := greatest(job.due_at, requested_at);
+  END IF;
+
+  IF merge_mode <> 'keep' THEN
+    successor := {schema}.replacement_1(part, draft, job, unenrolled -> job.seq::text, new_due, new_end);
+  END IF;
+  IF successor IS NULL THEN
+    IF (new_due, new_end) <> (job.due_at, credited_end) THEN
+      PERFORM {schema}.retime_pending_1(job, credited_end, new_due, new_end, merge_mode, part ->> 'producer', now_us);
+    END IF;
+    -- Record the duplicate.
+    SELECT s.*, NULL::text AS replaced, job.seq AS matched_seq INTO stored
+    FROM {schema}.store_part_1(part || jsonb_build_object('ids', encode(job.delivery_id, 'hex')), payloads) s;
+    RETURN stored;
+  END IF;
+
+  DECLARE
+    new_id        constant bytea := decode(part ->> 'ids', 'hex');
+    cancel_reason constant text := 'replaced by ' || {schema}.to_text('dlv', new_id);
+    old_id        constant text := {schema}.to_text('dlv', job.delivery_id);
+    replaced_at   bigint;
+  BEGIN
+    -- Cancel first, to make room under a queue depth limit.
+    {statement cancel_waiting(job.seq)};
+    {statement transition_insert(job.seq, now_us, 'cancelled', 0, job.fence, NULL, part ->> 'producer', cancel_reason)};
+    SELECT s.*, encode(job.delivery_id, 'hex') AS replaced, job.seq AS matched_seq INTO stored
+    FROM {schema}.store_part_1(successor, payloads) s;
+    PERFORM FROM ({statement batch_roles_pass(job.seq, stored.seq, new_id)}) passed;
+    replaced_at := {schema}.clock_us();
+    {statement pending_job_note(stored.seq, replaced_at, 'replaces', CASE WHEN job.attempted THEN 'attempted' END, old_id,
+                                new_end, 0)};
+  END;
+  {statement pending_key_set(of_key, stored.seq, to_jsonb(unfinished), key_row.first_at)};
+  RETURN stored;
+END
+$$;
+
+-- Return the deadline of a row of the statement pending_job, plus the time that the pauses of pending_clock cover.
+CREATE OR REPLACE FUNCTION {schema}.credited_deadline_1(job record, max_age_us bigint, pauses json, now_us bigint)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+  deadline_at   bigint := job.deadline_at;
+  counted_until bigint := greatest(job.credited_at, job.deadline_at - max_age_us);
+  span          record;
+BEGIN
+  FOR span IN
+    SELECT (p ->> 1)::bigint AS starts_at, least((p ->> 2)::bigint, now_us) AS ends_at FROM json_array_elements(pauses) p
+    WHERE p ->> 0 IS NULL OR p ->> 0 = job.destination ORDER BY 1, 2
+  LOOP
+    deadline_at := deadline_at + greatest(0, span.ends_at - greatest(span.starts_at, counted_until));
+    counted_until := greatest(counted_until, span.ends_at);
+  END LOOP;
+  RETURN deadline_at;
+END
+$$;
+
+-- Return a part with the properties that its job inherits from a pending job (see INHERITANCE in lifecycle/successor.py).
+-- Return null if the part differs from that job only in its due time.
+CREATE OR REPLACE FUNCTION {schema}.replacement_1(part jsonb, draft {schema}.delivery_kind, job record,
+                                                  old_ordering jsonb, new_due bigint, new_end bigint)
+RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+  old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority';
+  new_options  constant jsonb := old_options || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
+  new_ordering constant jsonb := nullif(part #> '{orderings, 0}', 'null');
+  named_pool   constant text := nullif(new_options ->> 'pool', 'default');
+  is_unchanged constant boolean :=
+    (job.payload_hash, job.envelope_version, job.scope, job.destination, job.priority, old_options) IS NOT DISTINCT FROM
+    (decode(part ->> 'hashes', 'hex'), draft.envelope_version, draft.scope, draft.destination, draft.priority, new_options);
+BEGIN
+  IF is_unchanged AND new_ordering IS NULL THEN
+    RETURN NULL;
+  END IF;
+  IF job.is_ordered THEN
+    SELECT jsonb_build_object('lock', max(m.name) FILTER (WHERE m.key_id & 1 = 0),
+                              'sequence', max(m.name) FILTER (WHERE m.key_id & 1 = 1),
+                              'blocks_when_dead', max(m.blocks_when_dead) = 1, 'position', NULL)
+    INTO old_ordering FROM ({statement order_of(job.seq)}) m HAVING count(*) > 0;
+  END IF;
+  IF is_unchanged AND new_ordering = old_ordering THEN
+    RETURN NULL;
+  END IF;
+  draft.due := new_due;
+  draft.deadline := new_end;
+  draft.max_attempts := least(job.attempts_left, draft.max_attempts);
+  draft.hold := CASE job.hold WHEN 3 THEN 0 ELSE job.hold END;
+  IF named_pool IS NOT NULL THEN
+    draft.route := {schema}.route_of(draft.handler || '@' || named_pool || '/' || draft.priority, draft.envelope_version);
+  END IF;
+  RETURN part || jsonb_build_object(
+    'kinds', json_build_array(draft)::text,
+    'orderings', jsonb_build_array(coalesce(new_ordering, old_ordering)),
+    'options', CASE WHEN new_options <> '{}' THEN json_build_array(json_build_array(
+      named_pool, (new_options || jsonb_build_object('priority', draft.priority))::text))::text END);
+END
+$$;
+
+-- Store a pending job's new due time and deadline, and record each change in its history. This is replanned on each
+-- call, because a join that was planned while the table was small would later scan all of it.
+CREATE OR REPLACE FUNCTION {schema}.retime_pending_1(job record, credited_end bigint, new_due bigint, new_end bigint,
+                                                     merge_mode text, producer text, now_us bigint)
+RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan AS $$
+DECLARE
+  due_times constant json := json_build_object(job.seq, new_due);
+BEGIN
+  IF new_due <> job.due_at THEN
+    {statement reschedule(due_times, now_us, producer, merge_mode)};
+  END IF;
+  IF credited_end <> job.deadline_at THEN
+    {statement pending_job_note(job.seq, now_us, 'age_extended', NULL, NULL, credited_end - job.deadline_at, job.fence)};
+  END IF;
+  IF new_end <> credited_end THEN
+    {statement pending_job_note(job.seq, now_us, 'age_extended', merge_mode, NULL, new_end - credited_end, job.fence)};
+  END IF;
+  IF new_end <> job.deadline_at THEN
+    {statement pending_job_extend(job.seq, new_end)};
+  END IF;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.merge_job_1, {schema}.credited_deadline_1, {schema}.replacement_1,
+  {schema}.retime_pending_1 TO PUBLIC;
