@@ -49,6 +49,7 @@ def expired_notes(context: Context) -> Iterator[tuple[str, psycopg.Connection]]:
     """Yield a database of expired rows. Afterwards, check that exactly the held rows remain."""
     rows = context.scaled(ROWS)
     with context.database() as url, psycopg.connect(url, autocommit=True) as conn:
+        # Without statistics for legal_hold, the loop scans that table once per row, which flatters the sweep.
         for statement in (HOLDS, NOTES.format(rows=rows), "VACUUM ANALYZE note, legal_hold", "CHECKPOINT"):
             conn.execute(statement)
         yield url, conn
