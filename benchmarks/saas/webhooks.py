@@ -17,7 +17,6 @@ from redrive.domain.gates import Gate, GateKind
 INTERVAL_S = 5
 """Time between an endpoint's webhooks in steady traffic. A round is one webhook to every endpoint."""
 WARM_UP_ROUNDS = 3
-MEASURED_ROUNDS = 2
 EVENTS_PER_TRANSACTION = 10
 BLOCKED_TENANTS = 300
 HEALTHY_WEBHOOKS = 50
@@ -41,34 +40,36 @@ def burst(rig: Rig, sender: type[WebhookQueue]) -> Figures:
 
 
 def steady(rig: Rig, sender: type[WebhookQueue]) -> Figures:
-    """Send each endpoint a webhook every ``INTERVAL_S``, and measure the rounds after the warm-up."""
-    warm_up = range(WARM_UP_ROUNDS * rig.endpoints)
-    total = (WARM_UP_ROUNDS + MEASURED_ROUNDS) * rig.endpoints
+    """Send each endpoint a webhook every ``INTERVAL_S``, and measure the round after the warm-up.
+
+    Each round waits for the previous one to arrive, so that a backlog of first handshakes stays in the warm-up.
+    """
+    *warm_up, measured = batches(range((WARM_UP_ROUNDS + 1) * rig.endpoints), rig.endpoints)
     with (
         sender.open(rig) as queue,
         queue.running_worker() as workers,
         Meter(queue.local_url, workers.pids, settle=False) as meter,
     ):
-        started_at = time.monotonic()
 
-        def publish_on_schedule(numbers: range) -> None:
+        def send_round(numbers: range) -> None:
+            started_at = time.monotonic()
             for batch in batches(numbers, EVENTS_PER_TRANSACTION):
-                sleep_until(started_at + batch.start / rig.endpoints * INTERVAL_S)
+                sleep_until(started_at + (batch.stop - numbers.start) / len(numbers) * INTERVAL_S)
                 queue.publish(batch)
+            queue.wait_for_webhooks(workers, numbers.stop)
 
-        publish_on_schedule(warm_up)
+        for numbers in warm_up:
+            send_round(numbers)
         before = rig.receiver.counters()
         meter.start()
-        publish_on_schedule(range(warm_up.stop, total))
-        queue.wait_for_webhooks(workers, total)
+        send_round(measured)
         cost = meter.stop()
         queue.wait_for_outcomes(workers)
         after = rig.receiver.counters()
-        measured = after.delivered - before.delivered
         return {
-            **cost.per_item(measured),
-            "rate": measured / (after.last_delivered_at - before.last_delivered_at),
-            "handshakes": (after.handshakes - before.handshakes) / measured,
+            **cost.per_item(len(measured)),
+            "rate": len(measured) / (after.last_delivered_at - before.last_delivered_at),
+            "handshakes": (after.handshakes - before.handshakes) / len(measured),
             "handshakes_per_endpoint": after.handshakes / rig.endpoints,
             "memory_mb": workers.peak_memory_mb(),
         }
