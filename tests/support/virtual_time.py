@@ -13,7 +13,7 @@ import random
 import selectors
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any, TypeVar
 
 import pytest
@@ -142,4 +142,6 @@ def open_app(loop: VirtualLoop, url: str, **options: Any) -> Redrive:
         assert isinstance(ledger, PostgresLedger)
         phase = loop.random.random()
         ledger.stamp = lambda: int(loop.time() / POLL_INTERVAL_S + phase)  # type: ignore[method-assign]
+        ledger.watch_due = lambda known, on_change: nullcontext(False)  # type: ignore[method-assign]
+        ledger.stamp_valid_s = lambda: 0.0  # type: ignore[method-assign]
     return app

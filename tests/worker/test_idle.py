@@ -4,31 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import sqlite3
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import psycopg
 import pytest
 from tests.support.cli_rig import until as wait_until
 from tests.support.engine_support import DEADLINE_S, make_app, running_worker, until
-from tests.support.services.postgres import PostgresServer
+from tests.support.services.proxy import Proxy
 from tests.support.virtual_time import EPOCH_US, VirtualLoop, open_app, run, virtual_time
 
 from redrive import Context, JobSpec, Permanent, Redrive
 from redrive.erasure.engine import TenantEraser
 from redrive.ledger.maintenance.signals import WorkSignal, read_signals
+from redrive.ledger.postgres.listen import Listener
 from redrive.recovery.preview import Selection
 from redrive.worker.heartbeat import Heartbeat
 
-STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
 SETTLING_S = 2.0
 """Seconds for the last reports and plans after a job."""
 COUNTED_S = 60.0
 MAX_STATEMENTS_PER_S = 5
+MAX_CLOCK_STEPS_PER_S = 15
+"""The loop's clock steps to each timer, and to each call in another thread."""
 MIN_COMMIT_INTERVAL_S = 15
 
 
@@ -59,7 +62,6 @@ def wait_in_real_time(condition: Callable[[], bool]) -> None:
 def use_virtual_server_time(conn: psycopg.Connection[Any], loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make ledger time on the server follow the loop. The ledger's ``clock`` option would add statements."""
     started_us = time.time_ns() // 1000
-    conn.execute("SET log_statement = 'none'")
     conn.execute(f"CREATE SEQUENCE public.virtual_now START {started_us}")
     conn.execute(
         "CREATE OR REPLACE FUNCTION redrive.clock_us() RETURNS bigint LANGUAGE sql"
@@ -74,15 +76,25 @@ def use_virtual_server_time(conn: psycopg.Connection[Any], loop: VirtualLoop, mo
     monkeypatch.setattr(loop, "outside", lambda work: outside(lambda: at_virtual_time(work)))
 
 
-@pytest.mark.slow
+async def poll_in_virtual_time(poller: Any) -> None:
+    """Run the polls of the listener's thread, which does not follow the loop."""
+    while True:
+        await asyncio.sleep(poller.next_poll_s())
+        await asyncio.to_thread(poller.poll_watches)
+
+
 @pytest.mark.promise("worker-idle")
 def test_idle_worker_sends_fewer_than_five_statements_a_second(
-    own_postgres: PostgresServer, loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch
+    database: str, loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    own_postgres.set("log_statement", "all")
-    url = own_postgres.url(own_postgres.create_database())
-    with Redrive(url, random=loop.random.random) as app, psycopg.connect(url, autocommit=True) as conn:
+    monkeypatch.setattr(Listener, "_poll", lambda listener: time.monotonic() + 0.1)
+    with Redrive(database) as app:
         app.init()
+    with (
+        Proxy.start(database) as proxy,
+        Redrive(proxy.url_of(database), random=loop.random.random) as app,
+        psycopg.connect(database, autocommit=True) as conn,
+    ):
         use_virtual_server_time(conn, loop, monkeypatch)
 
         @app.handler("job")
@@ -90,7 +102,8 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(
         async def job(context: Context, payload: Any) -> None:
             pass
 
-        async def main() -> int:
+        async def main() -> tuple[int, int, int]:
+            polling = asyncio.create_task(poll_in_virtual_time(app.ledger._poller))
             async with running_worker(app):
                 app.tenant_schedules.set("yearly", tenant="acme", handler="job", cron="@yearly")
                 app.enqueue("job", key="later", delay="1d", pool="reports")
@@ -98,11 +111,18 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(
                 await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
                 wait_in_real_time(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
                 await asyncio.sleep(SETTLING_S)
-                before = len(own_postgres.log())
-                await asyncio.sleep(COUNTED_S)
-                return len(STATEMENT.findall(own_postgres.log()[before:]))
+                before = proxy.executions()
+                with (
+                    mock.patch.object(loop._selector, "jump", wraps=loop._selector.jump) as step,
+                    mock.patch.object(threading, "Thread", wraps=threading.Thread) as new_thread,
+                ):
+                    await asyncio.sleep(COUNTED_S)
+                polling.cancel()
+                return proxy.executions() - before, step.call_count, new_thread.call_count
 
-        count = run(loop, main())
+        count, clock_steps, new_threads = run(loop, main())
+    assert clock_steps < MAX_CLOCK_STEPS_PER_S * COUNTED_S
+    assert new_threads < 0.75 * COUNTED_S, "only the scheduler, which may call hooks, needs new threads"
     assert COUNTED_S < count < MAX_STATEMENTS_PER_S * COUNTED_S, "it looks for work, and asks little else"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
@@ -183,6 +184,14 @@ def no_grace_period(now: int) -> int:
     return now
 
 
+class NextDue(NamedTuple):
+    """The arguments and result of :meth:`WorkLedger.next_due`."""
+
+    routes: Sequence[tuple[str, int]]
+    after: int
+    due_at: int | None
+
+
 class WorkLedger(Protocol):
     """The ledger operations used by a worker. Each method commits before it returns."""
 
@@ -292,6 +301,17 @@ class WorkLedger(Protocol):
 
     def stamp(self) -> int:
         """Return a number that changes when another process commits. Cheap enough to poll every few milliseconds."""
+        ...
+
+    def stamp_valid_s(self) -> float:
+        """Return the seconds for which :meth:`stamp` cannot change without a wake-up of the ledger's subscribers."""
+        ...
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        """Poll :meth:`next_due` in the caller's place during the block. Yield False if the ledger cannot.
+
+        ``on_change`` is called, from any thread, when ``known`` may be out of date or the polling has stopped.
+        """
         ...
 
     def estimate(self) -> int:

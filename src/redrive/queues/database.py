@@ -7,14 +7,16 @@ does not guarantee that work is available.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from redrive.domain.ports import ClaimResult, Granted, LaneDemand, WorkLedger, ignore_grant
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, NextDue, WorkLedger, ignore_grant
 
 _MIN_POLL_S: Final = 0.002
 _MAX_POLL_S: Final = 0.025
+"""Seconds between checks of a SQLite ledger for commits by other processes, which cannot notify."""
 _MIN_WAIT_S: Final = 0.025
 """Seconds before claiming again when due deliveries could not be claimed. Each claim is a write transaction."""
 _FIRST_POLL_S: Final = 0.25
@@ -52,6 +54,8 @@ class DatabaseMechanism:
         """Whether the last claim took every due delivery, and no wait has followed it yet."""
         self._last_leased_at = ledger.estimate()
         """Ledger time of the last claim that returned leases."""
+        self._known_due: NextDue | None = None
+        """The last check for due deliveries in the current wait."""
         self._jitter_s = 0.0
         """Jitter in seconds added to the end of a block. Zero for short waits."""
 
@@ -115,19 +119,39 @@ class DatabaseMechanism:
             check_at = min(check_at + _FIRST_POLL_S, due_at)
             if self._last.overtaken:
                 await asyncio.sleep(min(_STANDBY_S, min(deadline, due_at) - loop.time()))
-        poll_s = _MIN_POLL_S
+        poll_s, self._known_due = _MIN_POLL_S, None
         while not self._hint.is_set():
-            stamp = self._ledger.stamp()
+            stamp_at = loop.time() + (self._ledger.stamp_valid_s() or poll_s)
+            stamp = self._ledger.stamp()  # read second, so that a change between the two calls is not slept through
             if stamp != self._stamp or loop.time() >= check_at:
                 self._stamp, check_at = stamp, math.inf
                 wake_at = min(deadline, await self._next_wake_time(routes, earliest))
+                stamp_at = max(stamp_at, loop.time() + poll_s)
             if loop.time() >= wake_at:
                 return
-            timer = loop.call_later(min(poll_s, min(wake_at, check_at) - loop.time()), self._wakeup.set)
-            await self._wakeup.wait()
-            timer.cancel()
-            self._wakeup.clear()
+            await self._sleep(min(wake_at, check_at), stamp_at)
+            if loop.time() >= wake_at:
+                return  # the claim makes another check unnecessary
             poll_s = min(poll_s * 1.5, _MAX_POLL_S)
+
+    async def _sleep(self, until: float, stamp_at: float) -> None:
+        """Sleep until a hint or the loop time ``until``. Wake by ``stamp_at`` unless the ledger polls meanwhile."""
+        loop, known = asyncio.get_running_loop(), self._known_due
+
+        def on_change() -> None:
+            with contextlib.suppress(RuntimeError):  # the loop has closed
+                loop.call_soon_threadsafe(self._wakeup.set)
+
+        with contextlib.nullcontext(False) if known is None else self._ledger.watch_due(known, on_change) as is_watched:
+            timer = loop.call_at(until if is_watched else min(until, stamp_at), self._wakeup.set)
+            await self._wakeup.wait()
+        timer.cancel()
+        self._wakeup.clear()
+
+    async def _next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
+        due_at = await self._ledger.next_due(routes, after)
+        self._known_due = NextDue(routes=routes, after=after, due_at=due_at)
+        return due_at
 
     async def _next_wake_time(self, routes: Sequence[tuple[str, int]], earliest: float) -> float:
         """Return the event loop time at which a delivery is next due or unblocked, or infinity if there is none.
@@ -143,14 +167,14 @@ class DatabaseMechanism:
             last_claim.needs_recheck or last_claim.solo
         ) and empty_claim_at is not None:  # throttled, or needs isolation
             # Deliveries due at the last claim are blocked, but newer ones may not be.
-            due_at = await self._ledger.next_due(routes, empty_claim_at)
+            due_at = await self._next_due(routes, empty_claim_at)
             wake_times = [earliest - _MIN_WAIT_S + _BLOCKED_POLL_S]
             if due_at is not None:
                 wake_times.append(self._at(due_at))
             if last_claim.look_at is not None:
                 wake_times.append(self._at(last_claim.look_at) + self._jitter_s)
             return min(wake_times)
-        due_at = await self._ledger.next_due(routes)
+        due_at = await self._next_due(routes)
         if due_at is None:
             return math.inf
         is_stuck = empty_claim_at is not None and due_at <= empty_claim_at

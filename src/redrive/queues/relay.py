@@ -110,7 +110,7 @@ class Relay:
             if remaining_s <= 0:
                 break
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining_s, _POLL_S)):
+                async with asyncio.timeout(min(remaining_s, self._ledger.stamp_valid_s() or _POLL_S)):
                     await self._hint.wait()
         self._hint.clear()
         self._stamp, self._next_poll_at = self._ledger.stamp(), 0

@@ -85,12 +85,14 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         _Replays(ledger),
         FunctionDuty(DutyKind.REAPING, app.worker_settings.reap_s, host.reap),
         FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
-        FunctionDuty(DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once)),
+        FunctionDuty(
+            DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once, reuse=True)
+        ),
         _Endpoints(app),
         _Erasures(app),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
-        FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger))),
+        FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger), reuse=True)),
     ]
 
 
@@ -184,7 +186,7 @@ def _housekeeping(function: Callable[[threading.Event], object]) -> Callable[[],
     """Wrap a blocking function whose result is no reason for an idle worker to stay."""
 
     async def run() -> None:
-        await in_thread(function)()
+        await in_thread(function, reuse=True)()
 
     return run
 
@@ -205,6 +207,8 @@ class _Schedules(Duty):
 
     async def _run(self, final: bool) -> DutyResult:
         scheduler = self._scheduler
+        if not (final or scheduler.is_due):
+            return IDLE
         return DutyResult(await in_thread((lambda stop: scheduler.tick_now()) if final else scheduler.tick)())
 
 
@@ -216,7 +220,7 @@ class _Endpoints(Duty):
         self._ledger, self._handlers = app.ledger, app.job_handlers
 
     async def _run(self, final: bool) -> DutyResult:
-        return DutyResult(await in_thread(partial(self._maintain, final))())
+        return DutyResult(await in_thread(partial(self._maintain, final), reuse=True)())
 
     def _maintain(self, final: bool, stop: threading.Event) -> bool:
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))):

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain.ports import Mechanism
 from redrive.domain.values import duration_us
@@ -57,6 +57,8 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 T = TypeVar("T")
+_CLAIM_HEAD_START_S: Final = 0.002
+"""Seconds by which duties hear of new work later than the claim loop. In an idle worker they share one connection."""
 _log = logging.getLogger("redrive.worker")
 
 
@@ -200,7 +202,8 @@ async def _work(
     await prepare()
     settings, exits_when_idle = app.worker_settings, until_idle or linger_s is not None
     webhook_slots, pools, siblings = open_files.webhook_slots(settings), pool_routes(app), Siblings.inherited()
-    wake = _from_any_thread(lambda: worker.wake(), lambda: duties.on_new_work())
+    loop = asyncio.get_running_loop()
+    wake = _from_any_thread(lambda: worker.wake(), lambda: loop.call_later(_CLAIM_HEAD_START_S, duties.on_new_work))
     source = DatabaseWorker(app) if app.mechanism == DATABASE else TicketWorker(app, temporary=exits_when_idle)
     children = WorkerChildren(app, child_command, wake, burst=linger_s is not None)
     consumers = Consumers(
@@ -301,7 +304,7 @@ def _host(
     )
 
 
-def _from_any_thread(*callbacks: Callable[[], None]) -> Callable[[], None]:
+def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:
     """Return a thread-safe function that runs ``callbacks`` in the current event loop, unless it has closed."""
     loop = asyncio.get_running_loop()
 

@@ -66,6 +66,11 @@ class Scheduler:
         self._worker_number = worker
         self._next_poll_at = 0
 
+    @property
+    def is_due(self) -> bool:
+        """Whether :meth:`tick` would read the ledger. Does not block."""
+        return self._ledger.estimate() >= self._next_poll_at
+
     def tick_now(self) -> bool:
         """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
         self._next_poll_at = 0
@@ -90,9 +95,9 @@ class Scheduler:
 
         A failure in one schedule does not affect the others. The first error is raised at the end.
         """
-        now = self._ledger.estimate()
-        if now < self._next_poll_at:
+        if not self.is_due:
             return False
+        now = self._ledger.estimate()
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:

@@ -44,7 +44,7 @@ from redrive.worker.reaper import reap
 from redrive.worker.recycling import Recycler
 from redrive.worker.registration import Registration, SyncExtend, run_unless_stopped
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.siblings import PUBLISH_S, Siblings
+from redrive.worker.siblings import IDLE_PUBLISH_S, PUBLISH_S, Siblings
 from redrive.worker.slots import Slots
 from redrive.worker.webhook_slots import WebhookSlots
 
@@ -162,6 +162,7 @@ class Worker:
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
         self.tally = self._slots.statistics
         self._stopping = asyncio.Event()
+        self._attempts_started = asyncio.Event()
         self._new_work = asyncio.Event()
         """Set when new work has been announced since the last claim was sent."""
         self._lease_us = int(settings.lease_s * 1e6)
@@ -427,7 +428,13 @@ class Worker:
                 if self._planner.jobs_reopened():
                     self._slots.freed.set()
                     self._planner.new_room.set()
-                await asyncio.sleep(PUBLISH_S)
+                if self._slots.running or self._outcome_writer.backlog:
+                    await asyncio.sleep(PUBLISH_S)
+                    continue
+                self._attempts_started.clear()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(IDLE_PUBLISH_S):
+                        await self._attempts_started.wait()
         finally:
             self._siblings.publish(None)
 
@@ -476,6 +483,7 @@ class Worker:
         elif leases:
             self.burst.reset_idle_timer()
             self._slots.start_all(leases)
+            self._attempts_started.set()
             self._publish_load()
 
     def _close(self, completion: AttemptCompletion) -> None:

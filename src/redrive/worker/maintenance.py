@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import contextvars
 import threading
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from redrive.ledger.maintenance.signals import WorkSignal
-from redrive.process.threads import to_daemon_thread
+from redrive.process.threads import DaemonExecutor
 from redrive.worker.failures import FailureStreak
 
 T = TypeVar("T")
@@ -20,6 +21,8 @@ SIGNAL_INTERVAL_S: Final = 1.5
 """Average seconds between two reads of the signals."""
 _SIGNALLED_INTERVAL_S: Final = 600.0
 """Average seconds after which a task runs without its signal."""
+_reused_threads: contextvars.ContextVar[DaemonExecutor | None] = contextvars.ContextVar("duty_threads", default=None)
+"""The thread pool of the running :class:`Maintenance`."""
 
 
 class DutyResult(NamedTuple):
@@ -58,9 +61,10 @@ class MaintenanceTask:
 def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[WorkSignal]]) -> list[MaintenanceTask]:
     """Replace the intervals of the tasks that have a signal with one task that calls the blocking function ``read``."""
     events = {task.signal: task.urgent or asyncio.Event() for task in tasks if task.signal is not None}
+    read_in_thread = in_thread(lambda stop: read(), reuse=True)
 
     async def trigger() -> None:
-        for signal in events.keys() & await in_thread(lambda stop: read())():
+        for signal in events.keys() & await read_in_thread():
             events[signal].set()
 
     return [
@@ -72,21 +76,29 @@ def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[W
     ]
 
 
-def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitable[T]]:
+def in_thread(function: Callable[[threading.Event], T], *, reuse: bool = False) -> Callable[[], Awaitable[T]]:
     """Wrap a blocking function as a maintenance task.
 
     The function receives an event that is set at shutdown. Cancellation waits for it, so that the ledger is not closed
-    while in use.
+    while in use. Each run gets a new thread, which costs more than an idle check. Set ``reuse`` unless the function
+    calls application code, which may leave thread-local state such as a database connection.
     """
 
     async def run() -> T:
         stop = threading.Event()
-        task = asyncio.create_task(to_daemon_thread(function, stop))
+        pool = _reused_threads.get() if reuse else None
+        executor = pool or DaemonExecutor(1, "redrive-duty")
+        future = executor.start(partial(contextvars.copy_context().run, function, stop))
         try:
-            return await asyncio.shield(task)
+            return await asyncio.shield(future)
         finally:
             stop.set()
-            await asyncio.wait([task])
+            try:
+                if not future.done():
+                    await asyncio.wait([future])
+            finally:
+                if pool is None:
+                    executor.shutdown(wait=False)
 
     return run
 
@@ -100,11 +112,14 @@ class Maintenance:
 
     async def run(self) -> None:
         """Repeat every task until cancelled, then wait for them to stop."""
+        threads, context = DaemonExecutor(max(len(self._jobs), 1), "redrive-duty"), contextvars.copy_context()
+        context.run(_reused_threads.set, threads)
         try:
             async with asyncio.TaskGroup() as tasks:
                 for job in self._jobs:
-                    tasks.create_task(self._repeat(job))
+                    tasks.create_task(self._repeat(job), context=context.copy())
         finally:
+            threads.shutdown(wait=False)
             await asyncio.gather(*(job.close() for job in self._jobs if job.close is not None))
 
     async def _repeat(self, job: MaintenanceTask) -> None:
@@ -120,7 +135,8 @@ class Maintenance:
                 continue
             failures.record_success()
             if isinstance(result, DutyResult):
-                await asyncio.sleep(result.rest_s)
+                if result.rest_s:
+                    await asyncio.sleep(result.rest_s)
                 pause_s = pause_s if result.again_s is None else result.again_s
 
 
@@ -128,7 +144,11 @@ async def _wait(seconds: float, urgent: asyncio.Event | None) -> None:
     if urgent is None:
         await asyncio.sleep(seconds)
         return
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await urgent.wait()
+    if urgent.is_set():
+        await asyncio.sleep(0)  # a task that triggers itself must not hold the event loop
+    timer = asyncio.get_running_loop().call_later(seconds, urgent.set)
+    try:
+        await urgent.wait()
+    finally:
+        timer.cancel()
     urgent.clear()

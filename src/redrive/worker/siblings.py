@@ -19,6 +19,8 @@ VARIABLE: Final = "_REDRIVE_SIBLINGS"
 """The environment variable that gives a child ``supervisor's PID:file descriptor:index``."""
 PUBLISH_S: Final = 0.02
 """Seconds between a process's updates."""
+IDLE_PUBLISH_S: Final = 0.25
+"""Seconds between the updates of a process that runs nothing."""
 _VALID_S: Final = 1.0
 _STARTUP_S: Final = 10.0
 """Seconds for which jobs are left to a sibling that is still starting."""

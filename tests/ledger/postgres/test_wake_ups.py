@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from itertools import takewhile
 from typing import Any
 
@@ -14,10 +14,11 @@ import pytest
 from tests.support.engine_support import DEADLINE_S, idle_worker, until
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
+from tests.support.services.proxy import Proxy
 
 from redrive import ConfigError, Context, Redrive, WorkerSettings
 from redrive.ledger.opening import redact_url
-from redrive.ledger.postgres import checks, coalesce
+from redrive.ledger.postgres import checks, coalesce, polling
 from redrive.ledger.postgres.commit_watch import WATCH_S, CommitWatch
 from redrive.ledger.postgres.connect import PostgresUrl
 
@@ -144,6 +145,38 @@ def test_worker_behind_a_pooler_is_woken_through_the_listen_address(
                 await until(lambda: payloads and worker.ledger._notifier.notification_count > 1)
                 assert worker.ledger.url.pooled
                 assert worker.ledger._transactions.connections.lender is None
+
+        asyncio.run(main())
+
+
+@pytest.mark.promise("postgres-notify-hint")
+@pytest.mark.parametrize("listener_state", ["idle", "lent", "lost"])
+def test_listening_worker_finds_a_job_that_was_not_announced(
+    app: Redrive, monkeypatch: pytest.MonkeyPatch, listener_state: str
+) -> None:
+    monkeypatch.setattr(polling, "LISTENING_POLL_INTERVAL_S", 0.05)
+    payloads = []
+    with ExitStack() as stack:
+        proxy = stack.enter_context(Proxy.start(app.url))
+        url = f"{app.url}?listen=127.0.0.1:{proxy.port}" if listener_state == "lost" else app.url
+        worker = stack.enter_context(Redrive(url, worker=WorkerSettings(poll_s=600)))
+        producer = stack.enter_context(Redrive(f"{app.url}?notify=off"))
+        for application in (worker, producer):
+            application.handler("job")(lambda context, payload: payloads.append(payload))
+        notifier = worker.ledger._notifier
+
+        async def main() -> None:
+            async with idle_worker(worker):
+                await until(lambda: notifier.notification_count and worker.ledger._poller._watches)
+                if listener_state == "lent":
+                    assert notifier._listener.lend(DEADLINE_S)
+                    stack.callback(notifier._listener.take_back)
+                elif listener_state == "lost":
+                    proxy.refuse(True)
+                    proxy.cut_all()
+                    await until(lambda: not notifier.listening)
+                producer.enqueue("job", "polled", key=1)
+                await until(lambda: payloads)
 
         asyncio.run(main())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
@@ -18,6 +18,7 @@ from redrive.domain.ports import (
     Granted,
     HandlerDefaults,
     LaneDemand,
+    NextDue,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -378,7 +379,8 @@ class PostgresLedger:
 
     async def overdue(self) -> bool:
         """Return whether any lease has expired or any delivery has passed its maximum age."""
-        return await self._in_thread(self._poller.overdue)
+        is_overdue = self._poller.cached_overdue()
+        return await self._in_thread(self._poller.overdue) if is_overdue is None else is_overdue
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
         route_ids = [identity.compute_route_id(*route) for route in routes]
@@ -401,6 +403,12 @@ class PostgresLedger:
         """Return a number that changes on each notification and poll interval, when idle workers check for work."""
         return self._poller.stamp()
 
+    def stamp_valid_s(self) -> float:
+        return self._poller.next_poll_s()
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        return self._poller.watch_due(known, on_change)
+
     def estimate(self) -> int:
         return self._transactions.estimate()
 
@@ -421,7 +429,7 @@ class PostgresLedger:
         )
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
-        return self._notifier.subscribe(listener)
+        return self._notifier.subscribe(listener, self._poller)
 
     # Maintenance that applies only to SQLite.
 

@@ -8,7 +8,7 @@ import select
 import threading
 import time
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from redrive.ledger.postgres.connect import PostgresUrl, connect_listener
 from redrive.ledger.postgres.connections import PostgresSession, QueryPlans
@@ -23,13 +23,27 @@ _PING_S: Final = 15.0
 _log = logging.getLogger("redrive.ledger")
 
 
+class IdlePoller(Protocol):
+    """The polls of idle workers, which the listener's thread runs for them."""
+
+    def next_poll_s(self) -> float:
+        """Return the seconds until the next poll."""
+
+    def poll_watches(self) -> None:
+        """Poll for the waiting workers. Once the listener has disconnected, make them poll for themselves."""
+
+
 class Listener:
     """A thread that calls ``heard()`` on each NOTIFY, and after connecting in case a notification was missed.
 
-    It lends its connection (``connections.Lender``), so that an idle worker needs no other.
+    It lends its connection (``connections.Lender``), so that an idle worker needs no other. Between
+    notifications, it runs the polls of ``poller``.
     """
 
-    def __init__(self, url: PostgresUrl, heard: Callable[[], None], own: Container[int]) -> None:
+    def __init__(
+        self, url: PostgresUrl, heard: Callable[[], None], own: Container[int], poller: IdlePoller | None = None
+    ) -> None:
+        self._poller = poller
         self._url = url
         self._wake_workers = heard
         self._own_pids = own
@@ -81,14 +95,15 @@ class Listener:
                         return
                     conn.pgconn.notify_handler = self._on_notification  # called during a borrower's statements
                     conn.execute(get_statement("listen", self._url.schema).dollar)
-                    failures = 0
+                    failures, descriptor = 0, conn.fileno()  # a borrower may close the connection
                     self._session = PostgresSession(conn, QueryPlans(self._url.schema))
                     try:
                         self._wake_workers()
-                        self._listen(conn)
+                        self._listen(conn, descriptor)
                     finally:
                         with self._in_use:
                             self._session = None
+                        self._poll()
             except Exception as exc:
                 if self._stop.is_set():
                     return
@@ -100,21 +115,33 @@ class Listener:
                     )
                 self._stop.wait(min(0.1 * 2**failures, 10.0) * (0.5 + random.random()))  # noqa: S311 - spreads load
 
-    def _listen(self, conn: psycopg.Connection[Any]) -> None:
+    def _listen(self, conn: psycopg.Connection[Any], descriptor: int) -> None:
         """Wait for notifications without holding the connection. Raise once it is lost."""
         socket = select.poll()
-        with self._in_use:
-            socket.register(conn.fileno(), select.POLLIN)
-        ping_at = time.monotonic() + _PING_S
+        socket.register(descriptor, select.POLLIN)
+        ping_at, poll_at = time.monotonic() + _PING_S, self._poll()
         while not self._stop.is_set():
-            if socket.poll(_POLL_S * 1000):
+            if time.monotonic() >= poll_at:
+                poll_at = self._poll()
+            if socket.poll(_seconds_until(poll_at) * 1000):
                 ping_at = time.monotonic() + _PING_S
-            with self._in_use:
+            if not self._in_use.acquire(timeout=_seconds_until(poll_at)):
+                continue  # a borrower's slow statement must not delay the poll
+            try:
                 conn.pgconn.consume_input()
                 self._dispatch(conn)
                 if time.monotonic() >= ping_at:
                     ping_at = time.monotonic() + _PING_S
                     conn.execute(get_statement("ping", self._url.schema).dollar)
+            finally:
+                self._in_use.release()
+
+    def _poll(self) -> float:
+        """Run the idle workers' poll, and return the monotonic time of the next one."""
+        if self._poller is None:
+            return time.monotonic() + _POLL_S
+        self._poller.poll_watches()
+        return time.monotonic() + self._poller.next_poll_s()
 
     def _dispatch(self, conn: psycopg.Connection[Any]) -> None:
         while notification := conn.pgconn.notifies():
@@ -123,3 +150,7 @@ class Listener:
     def _on_notification(self, notification: psycopg.pq.PGnotify) -> None:
         if notification.be_pid not in self._own_pids:
             self._wake_workers()
+
+
+def _seconds_until(deadline: float) -> float:
+    return max(0.0, deadline - time.monotonic())

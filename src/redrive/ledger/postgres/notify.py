@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from redrive.errors import LedgerError
 from redrive.ledger.postgres.commit_watch import OpenTransactions
-from redrive.ledger.postgres.listen import Listener
+from redrive.ledger.postgres.listen import IdlePoller, Listener
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
@@ -52,13 +52,13 @@ class Notifier:
                 # The pool must also stop borrowing the listener's connection.
                 self._listener = self._transactions.connections.lender = None
 
-    def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:
+    def subscribe(self, worker: Callable[[], None], poller: IdlePoller | None = None) -> Callable[[], None]:
         """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
         url = self._transactions.url
         with self._lock:
             self._workers.append(worker)  # before the listener starts, so that the worker gets its first wake-up
             if url.notify and self._listener is None and not self._closed:
-                listener = Listener(url, self._on_notify, self._own_pids)
+                listener = Listener(url, self._on_notify, self._own_pids, poller)
                 try:
                     listener.start()
                 except BaseException:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
+from redrive.domain.identity import compute_route_id
+from redrive.domain.ports import NextDue
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.resume import EXPIRY_INTERVAL_S, START, ResumePositions
 from redrive.ledger.postgres.statements import array_literal
@@ -17,6 +20,8 @@ POLL_INTERVAL_S: Final = 0.25
 """Seconds between polls, which find work that was enqueued without a NOTIFY (from SQL or by the application)."""
 LISTENING_POLL_INTERVAL_S: Final = 0.5
 """Seconds between polls while the LISTEN connection is active."""
+_TIMER_MARGIN_S: Final = 0.002
+"""Covers event loops whose timers fire slightly early."""
 _RECENT_US: Final = 600_000
 _ALL_ROUTES: Final = (0,)
 """The key of the one resume position in the index of expiry times, which covers every route."""
@@ -47,23 +52,57 @@ class PollState:
         self._phase = os.urandom(1)[0] / 256
         """A random fraction of the polling interval, so that idle workers do not all poll at once."""
         self._last_poll: PollResult | None = None
+        self._watches: dict[Callable[[], None], tuple[list[int], NextDue]] = {}
+        """For the callback of each waiting worker, its route IDs and the due time that it knows."""
 
     def stamp(self) -> int:
         """Return a number that changes whenever a poll is due."""
-        every_s = LISTENING_POLL_INTERVAL_S if self._notifier.listening else POLL_INTERVAL_S
-        return self._notifier.notification_count + int(time.monotonic() / every_s + self._phase)
+        return self._notifier.notification_count + int(time.monotonic() / self._interval_s() + self._phase)
+
+    def next_poll_s(self) -> float:
+        """Return the seconds until the next poll, unless a notification arrives first."""
+        interval_s = self._interval_s()
+        return interval_s * (1 - (time.monotonic() / interval_s + self._phase) % 1) + _TIMER_MARGIN_S
+
+    def _interval_s(self) -> float:
+        return LISTENING_POLL_INTERVAL_S if self._notifier.listening else POLL_INTERVAL_S
 
     def next_due(self, routes: Collection[int], after: int) -> int | None:
         """Return the first time after ``after`` at which a delivery for these handler versions (``routes``) is due."""
         position = self._due_positions.find(routes, self._transactions.estimate())
         return self._poll(routes, after if position is None else max(after, position.at)).due_at
 
+    @contextlib.contextmanager
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> Iterator[bool]:
+        """Leave a worker's polls to the listener's thread, so that a poll wakes one thread instead of three."""
+        self._watches[on_change] = [compute_route_id(*route) for route in known.routes], known
+        try:
+            yield self._notifier.listening  # read last: a listener that stops later finds the watch
+        finally:
+            del self._watches[on_change]
+
+    def poll_watches(self) -> None:
+        """Wake each waiting worker, unless the listener is running and a poll confirms that it can sleep on."""
+        for on_change, (route_ids, known) in self._watches.copy().items():
+            with contextlib.suppress(Exception):  # the worker repeats the query, and reports the error
+                is_unchanged = self._notifier.listening and self.next_due(route_ids, known.after) == known.due_at
+                # The worker's timer is late if the server's clock has been set forward.
+                if is_unchanged and (known.due_at is None or known.due_at > self._transactions.estimate()):
+                    continue
+            on_change()
+
     def overdue(self) -> bool:
         """Return whether any lease or delivery has expired, reusing a recent poll if possible."""
+        if (is_overdue := self.cached_overdue()) is not None:
+            return is_overdue
+        poll = self._poll((), -1)
+        return poll.ends_at is not None and poll.ends_at <= poll.now
+
+    def cached_overdue(self) -> bool | None:
+        """Return the result of :meth:`overdue` without blocking, or None if there is no recent poll."""
         poll, now = self._last_poll, self._transactions.estimate()
         if poll is None or not poll.now <= now <= poll.now + _RECENT_US:
-            poll = self._poll((), -1)
-            now = poll.now
+            return None
         return poll.ends_at is not None and poll.ends_at <= now
 
     def invalidate(self) -> None:

@@ -9,7 +9,7 @@ import os
 import sqlite3
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -24,6 +24,7 @@ from redrive.domain.ports import (
     Granted,
     HandlerDefaults,
     LaneDemand,
+    NextDue,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -404,6 +405,13 @@ class SqliteLedger:
                 self._watcher_count += 1
             stamp: int = self._watcher.execute("PRAGMA data_version").fetchone()[0]
         return (self._watcher_count << 32) + stamp  # data_version restarts on each new connection
+
+    def stamp_valid_s(self) -> float:
+        """Return 0, because another process can commit at any time without a notification."""
+        return 0.0
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        return nullcontext(False)
 
     def estimate(self) -> int:
         """Estimate the ledger's time in microseconds without querying the database."""
