@@ -14,6 +14,7 @@ from typing import Any, Final
 from redrive.ledger.statements import StatementName, load_statements, strip_comments
 
 _NUMBERED: Final = re.compile(r"\?(\d+)")
+_PLAIN_INSERT: Final = re.compile(r"\s*INSERT INTO \w+ \([\w\s,]+\)\s+VALUES (\([?\d\s,]+\))\s*")
 
 
 class Statement(str):
@@ -46,3 +47,9 @@ def order_params(statement: str, params: Sequence[Any]) -> Sequence[Any]:
 def get_statement(statement: str) -> str:
     """Resolve a named statement to its SQL. Return literal SQL unchanged."""
     return sql(statement) if type(statement) is StatementName else statement
+
+
+def multi_row_insert(statement: str, row_count: int) -> str | None:
+    """Return a statement that inserts ``row_count`` rows at once, or None unless ``statement`` is a plain INSERT."""
+    match = _PLAIN_INSERT.fullmatch(statement) if isinstance(statement, Statement) else None
+    return statement + f", {match[1]}" * (row_count - 1) if match else None

@@ -5,9 +5,10 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from typing import TYPE_CHECKING, Final, Literal
 
-from redrive.ledger.sqlite.statements import get_statement, order_params
+from redrive.ledger.sqlite.statements import get_statement, multi_row_insert, order_params
 from redrive.ledger.tx import Params, Row, Savepoint, Tx
 
 if TYPE_CHECKING:
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 __all__ = ["Params", "RawTx", "Row", "SqliteSqlAlchemyTx", "Tx"]
 
 _SAVEPOINT: Final = "redrive_part"
+_ROWS_PER_INSERT: Final = 20
+"""A table with triggers or many indexes costs about as much per statement as per row."""
 
 
 class _SqliteSavepoint(Savepoint):
@@ -102,7 +105,12 @@ class RawTx(SqliteTx):
         sql = get_statement(sql)
         if getattr(sql, "order", None) is not None:
             params = [order_params(sql, row) for row in params]
-        return self.conn.executemany(sql, params).rowcount
+        grouped_count = len(params) - len(params) % _ROWS_PER_INSERT
+        if not (grouped_count and (insert := multi_row_insert(sql, _ROWS_PER_INSERT))):
+            return self.conn.executemany(sql, params).rowcount
+        groups = (params[start : start + _ROWS_PER_INSERT] for start in range(0, grouped_count, _ROWS_PER_INSERT))
+        inserted = self.conn.executemany(insert, (tuple(chain.from_iterable(rows)) for rows in groups)).rowcount
+        return inserted + self.conn.executemany(sql, params[grouped_count:]).rowcount
 
     def is_open(self) -> bool:
         return self.conn.in_transaction
