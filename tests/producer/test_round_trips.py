@@ -11,7 +11,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive
+from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, count, drive
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 
@@ -151,6 +151,16 @@ def test_calls_outside_a_transaction(url: str, wire: Proxy) -> None:
             getattr(app, method)(**arguments(next(_numbers)))
             trips[name] = wire.counters.round_trips - before
     assert trips == expected
+
+
+@pytest.mark.parametrize(("name", "function"), [("sequence", "submit_jobs_1"), ("ordered event", "submit_events_1")])
+def test_ordered_call_is_stored_once_after_a_lost_response(url: str, wire: Proxy, name: str, function: str) -> None:
+    (method, arguments), member_count = CASES[name], count(url, "redrive.order_member")
+    with quiet_application(url) as app:
+        fault = wire.cut_after(function)
+        assert getattr(app, method)(**arguments(0)).created
+    assert fault.done
+    assert count(url, "redrive.order_member") == member_count + 1
 
 
 def test_new_policy_or_webhook_destination_of_a_job_adds_one_round_trip(url: str, wire: Proxy) -> None:

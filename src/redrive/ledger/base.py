@@ -62,7 +62,7 @@ class PublishRequest(WriteRequest[list[PublishResult]]):
     """Whether the events' destinations are unchecked names or IDs. The ledger raises ``NotFound`` for unknown ones."""
 
 
-class NewBatch(NamedTuple):
+class BatchToInsert(NamedTuple):
     """The properties of a batch to create."""
 
     tenant: str
@@ -71,7 +71,7 @@ class NewBatch(NamedTuple):
     callbacks: Mapping[str, EnqueueRequest]
 
 
-class StoredBatch(NamedTuple):
+class BatchWriteResult(NamedTuple):
     """The result of a :class:`BatchRequest`. If any member has a conflict or a refusal, nothing was stored."""
 
     is_new: bool
@@ -82,7 +82,7 @@ class StoredBatch(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class BatchRequest(WriteRequest[StoredBatch | None]):
+class BatchRequest(WriteRequest[BatchWriteResult | None]):
     """A request to create a batch, or without ``new_batch`` to extend one, in one statement. Only for PostgreSQL.
 
     The result is None, with nothing stored, if the caller must write the batch step by step.
@@ -90,7 +90,7 @@ class BatchRequest(WriteRequest[StoredBatch | None]):
 
     batch_id: bytes
     members: EnqueueRequest
-    new_batch: NewBatch | None
+    new_batch: BatchToInsert | None
 
 
 class Ledger(WorkLedger, Protocol):

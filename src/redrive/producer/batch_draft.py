@@ -31,7 +31,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
-from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, NewBatch, StoredBatch
+from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult, EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
@@ -83,7 +83,7 @@ class BatchDraft:
         self._chunk_count = 0
         self._first_handler: str | None = None
         self._callbacks: dict[str, EnqueueRequest] = {}
-        self._new_batch: NewBatch | None = None
+        self._new_batch: BatchToInsert | None = None
         self._webhook_targets: set[tuple[str, str]] = set()
         self._policies: dict[int, Policy] = {}
         self._digest = hashlib.sha256()
@@ -213,7 +213,7 @@ class BatchDraft:
         )
         key_text = None if is_keyless else identity.key_text(key)  # type: ignore[arg-type]
         self.batch_id, digest = identity.to_text(batches.PREFIX, raw_id), self._digest.digest()
-        self._new_batch = NewBatch(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
+        self._new_batch = BatchToInsert(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
 
         def operation(tx: Tx, now: int) -> int:
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
@@ -299,7 +299,7 @@ class BatchDraft:
             new_batch=self._new_batch,
         )
 
-    def _result_of(self, request: BatchRequest, stored: StoredBatch) -> int:
+    def _result_of(self, request: BatchRequest, stored: BatchWriteResult) -> int:
         """Return the value that the request's operation would have returned, or raise its error."""
         if stored.results:
             self._note_results(stored.number, request.members.items, stored.results)

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from redrive.domain.delivery import NewDelivery
-from redrive.ledger.base import BatchRequest, NewBatch, StoredBatch
+from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult
 from redrive.ledger.postgres.accept import decode_jobs, encode_parts, merge_error
 from redrive.ledger.postgres.submit import CallRejected, call_function
 from redrive.ledger.statements import sql
@@ -14,7 +14,7 @@ from redrive.ledger.tables.stored_request import dump_request
 from redrive.ledger.tx import Tx
 
 
-def write_batch(tx: Tx, environment: str, request: BatchRequest, mode: int) -> StoredBatch | None:
+def write_batch(tx: Tx, environment: str, request: BatchRequest, mode: int) -> BatchWriteResult | None:
     """Write a batch request in an open transaction. ``mode`` is a bit mask of the ``accept.MODE_`` flags."""
     items, payloads = request.members.items, bytearray()
     parts = encode_parts(environment, request.members, mode, payloads)
@@ -30,10 +30,10 @@ def write_batch(tx: Tx, environment: str, request: BatchRequest, mode: int) -> S
         if rejection.reason != "members":
             raise merge_error(rejection, items) from None
         is_new, number, added_count, rows = False, 0, 0, rejection.details
-    return StoredBatch(is_new=is_new, number=number, added_count=added_count, results=decode_jobs(items, rows))
+    return BatchWriteResult(is_new=is_new, number=number, added_count=added_count, results=decode_jobs(items, rows))
 
 
-def _encode_new_batch(environment: str, batch: NewBatch, mode: int, payloads: bytearray) -> dict[str, Any]:
+def _encode_new_batch(environment: str, batch: BatchToInsert, mode: int, payloads: bytearray) -> dict[str, Any]:
     """Encode a new batch, with the jobs to enqueue if it succeeds at once. Identical callbacks are one job."""
     jobs: dict[NewDelivery, dict[str, Any]] = {}
     for name, request in batch.callbacks.items():

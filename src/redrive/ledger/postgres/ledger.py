@@ -54,7 +54,7 @@ from redrive.process.threads import DaemonExecutor
 
 T = TypeVar("T")
 R = TypeVar("R")
-_UNGROUPED: Final = (MergingEnqueueRequest, BatchRequest)
+_UNGROUPED: Final[tuple[type, ...]] = (MergingEnqueueRequest, BatchRequest)
 _MAX_TIMED_MERGES: Final = 1000
 """Number of jobs above which merging is exempt from the statement timeout. Each lock wait still has its timeout."""
 _WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
