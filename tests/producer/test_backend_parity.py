@@ -15,6 +15,7 @@ from redrive import JobSpec, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict
+from redrive.ledger.lifecycle import turns
 
 NAMES = ("a", 'quote" back\\slash/', "é 漢 😀")
 OPTIONS: dict[str, tuple[Any, ...]] = {
@@ -66,9 +67,11 @@ def random_job(rng: random.Random) -> JobSpec:
 
 
 def attempt_due_jobs(harness: LedgerHarness, rng: random.Random) -> None:
+    harness.ledger.transact_sync(turns.advance)
     for lease in sorted(harness.reserve(100, routes=[("job", 1)]), key=lambda lease: lease.seq):
         if outcome := rng.choice((BUSY, BUSY, OK, REFUSED, None)):
             harness.end(lease, outcome)
+            harness.ledger.transact_sync(turns.advance)  # the backends differ in the turns that an outcome passes
 
 
 def random_step(app: Redrive, harness: LedgerHarness, rng: random.Random) -> Any:
