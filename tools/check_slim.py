@@ -19,12 +19,24 @@ HEAVY = ["cryptography", "jsonschema", "tzdata", "pytest", "hypothesis", "opente
 NEVER = [*CLI, *WEB, *BROKERS, *DRIVERS, *CLIENTS, *HEAVY]
 ENGINE = ["redrive.app", "redrive.producer", "redrive.runtime", "redrive.worker", "redrive.queues"]
 LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
+NOT_FOR_PRODUCERS = [
+    *("redrive.webhooks", "redrive.cleanup", "redrive.bridge", "redrive.recovery", "redrive.insight"),
+    *("redrive.worker.engine", "redrive.runtime.runner", "redrive.access.lookup", "redrive.ledger.records"),
+    *("redrive.ledger.queries", "redrive.ledger.stats", "redrive.ledger.lifecycle.close"),
+    *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),
+]
+MAX_OWN_MODULES = 165
+"""A budget for redrive's modules, at about 1 ms each. To stay within it, see redrive/process/deferred_import.py."""
+PRODUCER = (
+    "import redrive.ledger.postgres.ledger; redrive.Redrive().task(name='add')(lambda count, label=None: None).spec(1)"
+)
 
 # What is done in the fresh interpreter -> what may not have been loaded by it. Until an application names
 # a ledger, no driver is in use, the standard library's included.
 FORBIDDEN_BY_STATEMENT = {
     "import redrive": [*NEVER, "sqlite3"],
     "import redrive; redrive.Redrive": NEVER,
+    PRODUCER: [*NEVER, *NOT_FOR_PRODUCERS],
     "from redrive.client import Client": [*CLI, *WEB, *BROKERS, *DRIVERS, *HEAVY, "sqlite3"],
     "from redrive.receiver import verify": [*NEVER, *ENGINE, "redrive.ledger", "sqlite3"],
     "from redrive.receiver import Inbox": [*CLI, *WEB, *BROKERS, *HEAVY, *ENGINE, *LEDGERS, "sqlite3"],
@@ -45,8 +57,11 @@ def loaded_by(statement: str) -> set[str]:
 
 
 def unwanted(modules: set[str], forbidden: list[str]) -> list[str]:
-    """Which of ``forbidden`` (or a module inside one) are among ``modules``."""
-    return [name for name in forbidden if any(m == name or m.startswith(f"{name}.") for m in modules)]
+    """Return the ``forbidden`` modules or packages that are among ``modules``, and any excess over the budget."""
+    problems = [name for name in forbidden if any(m == name or m.startswith(f"{name}.") for m in modules)]
+    if (count := sum(name.startswith("redrive.") for name in modules)) > MAX_OWN_MODULES:
+        problems.append(f"{count} of redrive's modules (at most {MAX_OWN_MODULES} are allowed)")
+    return problems
 
 
 def main() -> int:

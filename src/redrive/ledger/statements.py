@@ -19,7 +19,8 @@ from typing import Final
 
 from redrive.ledger.tx import Dialect, Tx
 
-_HEADING: Final = re.compile(r"^-- name: (\w+)(?: \((postgres|sqlite)\))?\n", re.MULTILINE)
+# Checking for the start of a line after the literal text, instead of before it, makes the search much faster.
+_HEADING: Final = re.compile(r"-- name: (?<=^-- name: )(\w+)(?: \((postgres|sqlite)\))?\n", re.MULTILINE)
 _COMMENT: Final = re.compile(r"--[^\n]*")
 _CAST: Final = re.compile(r"::\w+(?:\[\])?")
 _LOCK: Final = re.compile(r"FOR UPDATE(?: OF \w+)?(?: SKIP LOCKED)?")

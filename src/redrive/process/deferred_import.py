@@ -12,9 +12,11 @@ from __future__ import annotations
 
 from functools import cache
 from importlib import import_module
+from types import ModuleType
 from typing import Any, Final
 
-_import_once: Final = cache(import_module)
+from redrive.process.fork import FORK_LOCK
+
 _deferred_names: Final[set[str]] = set()
 
 
@@ -31,6 +33,12 @@ class DeferredModule:
         if attribute.startswith("_"):  # copy, pickle and inspect probe for these
             raise AttributeError(attribute)
         return getattr(_import_once(self._name), attribute)
+
+
+@cache
+def _import_once(name: str) -> ModuleType:
+    with FORK_LOCK:  # a fork must not interrupt an import
+        return import_module(name)
 
 
 def defer_import(name: str) -> None:

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from redrive.domain.identity import UNIQUE, Key, Unique, from_text, to_text
 from redrive.errors import NotFound
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.batches import PREFIX, get_batch
 from redrive.operations.batches import Batches
-from redrive.producer.batch_draft import BatchDraft
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 from redrive.tasks.batch import Batch
 from redrive.worker.context import current_context
+
+if TYPE_CHECKING:
+    from redrive.producer import batch_draft
+else:
+    batch_draft = DeferredModule("redrive.producer.batch_draft")
 
 
 class BatchRegistry(Producer):
@@ -50,7 +55,7 @@ class BatchRegistry(Producer):
             InvalidInput: A job is invalid or belongs to another tenant.
             RedriveError: Any other error of :meth:`enqueue`. After an error, nothing has been enqueued.
         """
-        with BatchDraft(self, tenant, allow_unknown, connection) as draft:
+        with batch_draft.BatchDraft(self, tenant, allow_unknown, connection) as draft:
             draft.collect(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)
             created = draft.commit(draft.create(key))
@@ -68,7 +73,7 @@ class BatchRegistry(Producer):
         allow_unknown: bool = False,
     ) -> Batch:
         """Create a batch without blocking the event loop. See :meth:`batch`. ``specs`` can be an async iterable."""
-        with BatchDraft(self, tenant, allow_unknown, connection) as draft:
+        with batch_draft.BatchDraft(self, tenant, allow_unknown, connection) as draft:
             await draft.collect_async(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)
             created = await draft.commit_async(draft.create(key))

@@ -11,13 +11,16 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.ledger.tx import Tx
 from redrive.operations.batches import Batches
-from redrive.producer.batch_draft import BatchDraft
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 
 if TYPE_CHECKING:
+    from redrive.producer import batch_draft
     from redrive.tasks.task import Task
+else:
+    batch_draft = DeferredModule("redrive.producer.batch_draft")
 
 R = TypeVar("R")
 _RESULTS_PAGE: Final = 100
@@ -58,7 +61,7 @@ class Batch:
             Conflict: The batch has ended or was cancelled.
             RedriveError: Any error of :meth:`Redrive.batch`.
         """
-        with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+        with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
                 draft.detect_rollbacks()
             draft.collect(specs)
@@ -68,7 +71,7 @@ class Batch:
         self, specs: Iterable[JobSpec] | AsyncIterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> int:
         """Enqueue more members without blocking the event loop. See :meth:`add`."""
-        with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+        with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
                 await draft.detect_rollbacks_async()
             await draft.collect_async(specs)

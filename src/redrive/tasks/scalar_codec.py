@@ -1,15 +1,15 @@
-"""Task arguments that JSON stores unchanged. They skip pydantic, which takes as long to import as redrive does."""
+"""Task arguments that JSON stores unchanged. They skip pydantic, which is slow to import."""
 
 from __future__ import annotations
 
 import math
-from functools import cached_property
 from importlib import import_module
 from importlib.util import find_spec
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, Union, get_args, get_origin
 
 from redrive.process.deferred_import import defer_import
+from redrive.process.fork import FORK_LOCK
 
 if TYPE_CHECKING:
     from redrive.tasks.codec import Codec
@@ -25,6 +25,7 @@ class ScalarCodec:
         self._name = name
         self._annotation = annotation
         self._types = types
+        self._created_codec: Codec | None = None
 
     def dump_tagged(self, value: Any) -> tuple[Any, Any]:
         """Return a value's JSON form and its type tags."""
@@ -43,9 +44,10 @@ class ScalarCodec:
             return value.isascii() or value.isprintable()  # excludes lone surrogates
         return value is None or math.isfinite(value)
 
-    @cached_property
+    @property
     def _codec(self) -> Codec:
-        return _pydantic_codec(self._name, self._annotation)
+        self._created_codec = self._created_codec or _pydantic_codec(self._name, self._annotation)
+        return self._created_codec
 
 
 def require_pydantic() -> None:
@@ -66,6 +68,7 @@ def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
 
 
 def _pydantic_codec(name: str, annotation: Any) -> Codec:
-    from redrive.tasks.codec import Codec
+    with FORK_LOCK:  # a fork must not interrupt an import
+        from redrive.tasks.codec import Codec
 
-    return Codec(name, annotation)
+        return Codec(name, annotation)

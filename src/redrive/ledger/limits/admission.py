@@ -20,7 +20,7 @@ from typing import Final
 from redrive.domain.delivery import DepthLimitRejection
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.errors import TooMuchWaiting
-from redrive.ledger.records import format_iso
+from redrive.ledger.times import format_iso
 
 OVER_CEILING: Final = "over_ceiling"
 """History entry kind and counter name for deliveries accepted above a queue depth limit."""

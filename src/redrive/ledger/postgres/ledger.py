@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
-from typing import Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -27,8 +28,6 @@ from redrive.domain.ports import (
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
 from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, WriteRequest
-from redrive.ledger.lifecycle import reap as reaper
-from redrive.ledger.lifecycle import turns, worker_report
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.accept_batch import write_batch
@@ -37,7 +36,6 @@ from redrive.ledger.postgres.callers import CallerTransactions, check_transactio
 from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.commit_watch import CommitWatch
 from redrive.ledger.postgres.connect import PostgresUrl, connect, detach_inherited_connections, translate_errors
-from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
@@ -50,7 +48,18 @@ from redrive.ledger.tables import policies, workers
 from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
+from redrive.process.deferred_import import DeferredModule, import_deferred_modules
 from redrive.process.threads import DaemonExecutor
+
+if TYPE_CHECKING:
+    from redrive.ledger.lifecycle import reap as reaper
+    from redrive.ledger.lifecycle import turns, worker_report
+    from redrive.ledger.postgres import hot_path
+else:
+    reaper = DeferredModule("redrive.ledger.lifecycle.reap")
+    turns = DeferredModule("redrive.ledger.lifecycle.turns")
+    worker_report = DeferredModule("redrive.ledger.lifecycle.worker_report")
+    hot_path = DeferredModule("redrive.ledger.postgres.hot_path")
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -82,15 +91,28 @@ class PostgresLedger:
         self._threads = DaemonExecutor(THREAD_COUNT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
         self.turn_reviews = self._notifier.turn_reviews
-        due_positions = ResumePositions(DUE_INTERVAL_S)
+        self._due_positions = due_positions = ResumePositions(DUE_INTERVAL_S)
         self._poller = PollState(self._transactions, self._notifier, due_positions)
-        self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
+        self._created_hot_path: hot_path.HotPath | None = None
+        self._hot_path_lock = threading.Lock()
         self._request_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
         self._coalescer = Coalescer(
             self._request_writer,
             self._notifier.notify_remote if self.url.notify else None,
             commit_watch=CommitWatch(self._notifier.notify_ended) if self.url.notify else None,
         )
+
+    @property
+    def _hot_path(self) -> hot_path.HotPath:
+        """The component for claims, outcomes and heartbeats, which a process that only enqueues never creates."""
+        if self._created_hot_path is not None:
+            return self._created_hot_path
+        component = hot_path.HotPath(self._transactions, self._notifier, self._due_positions)
+        with self._hot_path_lock:
+            self._created_hot_path = self._created_hot_path or component
+        if self._closed:
+            component.close()
+        return self._created_hot_path
 
     def _reset_after_fork(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
@@ -128,14 +150,16 @@ class PostgresLedger:
         self._coalescer.close()
         self._closed = True
         self._notifier.close()
-        self._hot_path.close()
+        if self._created_hot_path is not None:
+            self._created_hot_path.close()
         self._threads.shutdown(wait=True)
         self._transactions.close()
 
     def expire_connections(self, idle_s: float) -> None:
         self._notifier.close_idle()
-        for owner in (self._hot_path, self._transactions):
-            owner.expire_connections(idle_s)
+        if self._created_hot_path is not None:
+            self._created_hot_path.expire_connections(idle_s)
+        self._transactions.expire_connections(idle_s)
 
     # Enqueueing and publishing.
 
@@ -289,6 +313,7 @@ class PostgresLedger:
 
         ``routes`` are the (handler, payload version) pairs that the worker can run.
         """
+        import_deferred_modules()  # the worker may have started before this module was imported
         route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
