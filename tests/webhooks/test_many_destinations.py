@@ -52,6 +52,14 @@ class RecordingLedger:
     def read_sync(self, query: Callable[[Any], Any]) -> Any:
         return self._ledger.read_sync(self._recorded(query))
 
+    def lookup_sync(self, query: Callable[[Any], Any]) -> Any:
+        return self._ledger.lookup_sync(self._recorded(query))
+
+    async def lookup(self, query: Callable[[Any], Any]) -> Any:
+        result = await self._ledger.lookup(self._recorded(query))
+        self.after_read()
+        return result
+
     async def read(self, query: Callable[[Any], Any]) -> Any:
         result = await self._ledger.read(self._recorded(query))
         self.after_read()

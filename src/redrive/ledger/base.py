@@ -183,6 +183,10 @@ class Ledger(WorkLedger, Protocol):
         """Run a ``query(tx)`` of index lookups in one round trip each, optionally in the caller's transaction."""
         ...
 
+    async def lookup(self, query: Callable[[Any], T]) -> T:
+        """Run :meth:`lookup_sync`'s kind of query without blocking the event loop."""
+        ...
+
     async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
         """Run :meth:`lookup_sync`'s kind of query in the caller's transaction on an async connection."""
         ...

@@ -237,13 +237,26 @@ class DestinationCache:
 
     async def _refresh(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
         with self._reading() as started_at:
-            update = await self._ledger.read(self._query(destination_ids))
+            state = self._state
+            if self._has_all(destination_ids) and (
+                (revision := await self._ledger.lookup(destinations.revision)) == state.revision
+            ):
+                update = _RegistryUpdate(revision=revision, state=state, records={})
+            else:
+                update = await self._ledger.read(self._query(destination_ids))
         return self._apply(update, destination_ids, started_at)
 
     def _refresh_sync(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
         with self._reading() as started_at:
-            update = self._ledger.read_sync(self._query(destination_ids))
+            # Schemas need no snapshot: they are read after the revision, so a change in between is read again.
+            read = self._ledger.read_sync if destination_ids else self._ledger.lookup_sync
+            update = read(self._query(destination_ids))
         return self._apply(update, destination_ids, started_at)
+
+    def _has_all(self, destination_ids: Collection[str]) -> bool:
+        """Return whether these destinations are cached at the last known revision, which one round trip can confirm."""
+        entries = map(self._entries.get, destination_ids)
+        return all(entry is not None and entry.revision == self._state.revision for entry in entries)
 
     def _query(self, destination_ids: Collection[str]) -> Callable[[Tx], _RegistryUpdate]:
         """Return a query for whatever is out of date. It does not access the cache, so any thread can run it."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import lru_cache
+from math import inf
 from typing import Final
 
 from redrive import tracing
@@ -84,6 +85,8 @@ class CompiledDestination:
         self.path = target.target
         self._target = target
         self._secret_refs = tuple((parse_ref(secret.ref), secret.until) for secret in settings.secrets)
+        self._secrets_can_change = any(until is not None for _, until in self._secret_refs)
+        """Whether a secret expires or is read from this host. Changing a stored secret replaces this object."""
         self._signer: tuple[list[Secret], Signer] | None = None
         """The cached signer, with the secrets from which it was built."""
         self._cached_template: (
@@ -93,6 +96,7 @@ class CompiledDestination:
         self._prepared: tuple[RequestTemplate, Signer | None] | None = None
         """The last result of :meth:`ready`, reused until ``_prepared_until``, when the secrets are read again."""
         self._prepared_until = 0.0
+        self._tracer = tracing.active
         self.traced = False
         """Whether the request template ends with a trace context header."""
 
@@ -104,14 +108,15 @@ class CompiledDestination:
     def ready(self, now_us: int) -> tuple[RequestTemplate, Signer | None]:
         """Return the request template and the signer, or raise ``SecretUnavailable``.
 
-        Secrets are rechecked every :data:`CACHE_TTL_S` seconds. Both objects are reused until a secret changes.
+        Secrets that can change are rechecked every :data:`CACHE_TTL_S` seconds. Both objects are reused until one does.
         """
         now = self._clock()
-        if self._prepared is None or now >= self._prepared_until:
+        if self._prepared is None or now >= self._prepared_until or self._tracer is not tracing.active:
+            self._tracer = tracing.active
             self._prepared = None  # stop using the old secret even if reloading it fails
             signer = self._current_signer(now_us)
             self._prepared = (self._build_template(signed=signer is not None), signer)
-            self._prepared_until = now + CACHE_TTL_S
+            self._prepared_until = now + CACHE_TTL_S if self._secrets_can_change else inf
         return self._prepared
 
     def subscribes_to(self, event_type: str) -> bool:
@@ -134,6 +139,7 @@ class CompiledDestination:
     def _resolve(self, ref: SecretRef) -> Secret:
         if ref.kind == "stored" and self._stored is not None:
             return self._stored.resolve(str(ref))
+        self._secrets_can_change = True
         return self._secrets.resolve(ref)
 
     def _build_template(self, *, signed: bool) -> RequestTemplate:

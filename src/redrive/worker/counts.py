@@ -20,6 +20,7 @@ _BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
 _STREAK_FAILURES: Final = (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
 """Failures that the circuit breaker ignores, but that extend a destination's failure streak."""
 _SNOOZED: Final = Flag.SNOOZED.value
+_RECEIVER_DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
 _GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
@@ -158,9 +159,9 @@ class AttemptCounters:
         """
         tallies = []
         time_to_deadline: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
-        for (handler, destination, version, kind, category, *_), (outcome, times) in self._groups.items():
+        for (handler, destination, version, kind, category, flags, _), (outcome, times) in self._groups.items():
             durations_us = sorted(map(itemgetter(0), times))
-            duplicates = len(durations_us) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
+            duplicates = len(durations_us) if flags & _RECEIVER_DUPLICATE else 0
             tallies.append(
                 EndTally(
                     handler,

@@ -149,7 +149,7 @@ def test_no_request_is_written_as_the_receiver_closes(run, tls, timeout_s, annou
 def test_learning_a_timeout_costs_one_handshake_even_as_the_gaps_grow(run, tls):
     async def main() -> None:
         async with open_traffic(tls) as traffic:
-            for gap_s in (3.2, 5, 8, 20, 50, 0):
+            for gap_s in (3.2, 5, 8, 20, 40, 0):
                 await traffic.deliver(1, gap_s)
             assert traffic.handshakes == 2
 
@@ -302,7 +302,7 @@ def test_connection_whose_peer_disappeared_is_replaced_before_writing(run, tls):
             sock = traffic.connections[1].transport.get_extra_info("socket")
             await until(lambda: not unacknowledged(sock))
             sock.setsockopt(socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
-            await until(lambda: any(idle.is_unreachable() for idle in traffic.sender._pools._long_idle))
+            await until(lambda: any(idle.is_unreachable() for idle in traffic.sender._pools._unused))
             assert [type(await traffic.send(host)) for host in (0, 1)] == [Response, Response]
             assert traffic.handshakes == 3
 

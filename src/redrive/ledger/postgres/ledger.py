@@ -281,6 +281,9 @@ class PostgresLedger:
     def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
         return self._transactions.peek(query, bare=True) if connection is None else self._callers.run(connection, query)
 
+    async def lookup(self, query: Callable[[Any], T]) -> T:
+        return await self._in_thread(lambda: self.lookup_sync(query))
+
     async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
         return await self._callers.run_async(connection, query)
 

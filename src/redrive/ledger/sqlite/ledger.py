@@ -243,6 +243,9 @@ class SqliteLedger:
     def lookup_sync(self, query: Callable[[Tx], T], connection: Any = None) -> T:
         return self.peek_sync(query) if connection is None else self.run_in(connection, lambda tx, now: query(tx))
 
+    async def lookup(self, query: Callable[[Tx], T]) -> T:
+        return await self.read(query)
+
     async def lookup_in_async(self, query: Callable[[Tx], T], connection: Any) -> T:
         return await self.run_in_async(connection, lambda tx, now: query(tx))
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Hashable
 from itertools import chain, islice, takewhile
 from typing import Final
@@ -31,7 +31,7 @@ from redrive.webhooks.sender.request import HttpEndpoint
 from redrive.webhooks.sender.tcp_keepalive import PROBE_AFTER_S
 
 DEADLINE_CHECK_INTERVAL_S: Final = 0.02
-"""Seconds between deadline checks. One scan of busy connections and waiters is cheaper than a timer per request."""
+"""Seconds between checks while deadlines are near. One scan of the connections is cheaper than a timer per request."""
 
 EARLY_CLOSE_S: Final = 1.0
 """A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
@@ -40,7 +40,9 @@ KEEP_ALIVE_TRIAL_S: Final = 0.1
 MAX_CLOSERS: Final = 10_000
 """Maximum number of endpoints remembered as not supporting keep-alive."""
 WATCH_S: Final = MARGIN_S + 1.0
-"""Seconds for which an unused connection is observed at a time. It may block a receiver that serves only one."""
+"""Seconds for which an unused connection is first observed. It may block a receiver that serves one at a time."""
+LONG_WATCH_S: Final = 20.0
+"""Seconds between further checks of a retired connection."""
 MAX_IDLE: Final = 4000
 """Maximum number of idle connections in all pools."""
 
@@ -52,6 +54,7 @@ class Slot:
 
 
 SLOT: Final = Slot()
+_Queue = OrderedDict[SenderConnection, None]
 _Waiter = asyncio.Future[SenderConnection | Slot | None]
 
 
@@ -125,12 +128,12 @@ class Pools:
         self._open_connections: set[SenderConnection] = set()
         self._near_file_limit: set[SenderConnection] = set()
         self._busy: set[SenderConnection] = set()
-        self._idle: OrderedDict[SenderConnection, None] = OrderedDict()
-        self._long_idle: OrderedDict[SenderConnection, None] = OrderedDict()
-        """The idle connections of all pools that stay for ``idle_s`` and ``long_idle_s``, least recently used first."""
-        self._observed: OrderedDict[SenderConnection, None] = OrderedDict()
-        """The watched and retired connections of all pools, in the order in which they were set aside."""
-        self._unused = (self._idle, self._long_idle, self._observed)
+        self._observed: _Queue = OrderedDict()
+        """The watched and newly retired connections of all pools, oldest first."""
+        self._by_lifetime: defaultdict[float, _Queue] = defaultdict(OrderedDict)
+        """The other unused connections, by the seconds for which they are kept. Each queue expires in order."""
+        self._unused: dict[SenderConnection, _Queue] = {}
+        """The queue of each unused connection."""
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
         """Endpoints that closed a connection soon after a response, oldest first."""
         self._clock: asyncio.TimerHandle | None = None
@@ -269,7 +272,7 @@ class Pools:
         """Return a future that resolves to None at the event loop time ``until``."""
         waiter: _Waiter = self.loop.create_future()
         self._deadlines[waiter] = until
-        self._start_timer()
+        self.check_by(self.loop.time() + DEADLINE_CHECK_INTERVAL_S)
         return waiter
 
     def _allocate_slot(self, pool: EndpointPool) -> None:
@@ -278,21 +281,26 @@ class Pools:
         self.slots_in_use += 1
 
     def _unmark(self, connection: SenderConnection) -> None:
-        self._busy.discard(connection)
-        for unused in self._unused:
-            unused.pop(connection, None)
+        if queue := self._unused.pop(connection, None):
+            del queue[connection]
+        else:
+            self._busy.discard(connection)
 
     def _mark_busy(self, connection: SenderConnection) -> None:
-        self._unmark(connection)
+        del self._unused.pop(connection)[connection]
         self._busy.add(connection)
-        self._start_timer()
+
+    def _mark_unused(self, connection: SenderConnection, queue: _Queue, seconds: float) -> None:
+        self._unmark(connection)
+        self._unused[connection] = queue
+        queue[connection] = None
+        now = self.loop.time()
+        connection.deadline = now + seconds
+        self.check_by(connection.deadline if len(self._unused) <= MAX_IDLE else now + DEADLINE_CHECK_INTERVAL_S)
 
     def _observe(self, connection: SenderConnection, seconds: float) -> None:
         """Keep a connection open and unused for ``seconds``, to see whether the receiver closes it."""
-        connection.deadline = self.loop.time() + min(seconds, self._idle_s)
-        self._unmark(connection)
-        self._observed[connection] = None
-        self._start_timer()
+        self._mark_unused(connection, self._observed, min(seconds, self._idle_s))
 
     def _retire(self, connection: SenderConnection) -> None:
         pool = connection.pool
@@ -307,9 +315,9 @@ class Pools:
 
     def evict(self, count: int) -> None:
         """Close up to ``count`` unused connections. Observations that are nearly complete are the last to end."""
-        for _ in range(min(count, sum(map(len, self._unused)))):
-            candidates = chain(islice(reversed(self._observed), 1), islice(self._idle, 1), islice(self._long_idle, 1))
-            max(candidates, key=self._idle_time).close()
+        for _ in range(min(count, len(self._unused))):
+            oldest = [next(iter(queue)) for queue in self._by_lifetime.values() if queue]
+            max((*islice(reversed(self._observed), 1), *oldest), key=self._idle_time).close()
 
     def _relieve_file_limit(self) -> None:
         """Free the unused descriptors in the last quarter of the open-file limit, and a lower one to use instead."""
@@ -342,10 +350,10 @@ class Pools:
             watched, pool.watched = pool.watched, []
             for watched_connection in watched:
                 self._mark_busy(watched_connection)
-                self._reuse(watched_connection, now)
-        self._reuse(connection, now)
+                self._reuse(watched_connection)
+        self._reuse(connection)
 
-    def _reuse(self, connection: SenderConnection, now: float) -> None:
+    def _reuse(self, connection: SenderConnection) -> None:
         """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
@@ -370,10 +378,9 @@ class Pools:
         # An idle connection blocks a receiver that serves one at a time. Without a TLS handshake to reveal that,
         # another worker would write its request, and time out with an unknown outcome.
         stays_long = connection.secure or connection.announced_timeout_s is not None
-        connection.deadline = now + (self._long_idle_s if stays_long else self._idle_s)
+        lifetime_s = self._long_idle_s if stays_long else self._idle_s
         pool.idle.append(connection)
-        self._busy.discard(connection)
-        (self._long_idle if stays_long else self._idle)[connection] = None
+        self._mark_unused(connection, self._by_lifetime[lifetime_s], lifetime_s)
 
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
@@ -399,7 +406,7 @@ class Pools:
         # A later response on another connection shows that this one does not block the receiver.
         is_harmless = pool.has_responded_since_retirement and self.slots_in_use < self._max_connections
         if is_harmless and pool.retired == [connection] and idle_s < self._long_idle_s:
-            self._observe(connection, WATCH_S)
+            self._mark_unused(connection, self._by_lifetime[LONG_WATCH_S], LONG_WATCH_S)
         else:
             connection.close()
 
@@ -471,13 +478,9 @@ class Pools:
         if connection.fileno() >= self._file_limit * 3 // 4:  # every lower descriptor is in use
             self._near_file_limit.add(connection)
             self._relieve_file_limit()
-        self._start_timer()
 
-    def _start_timer(self) -> None:
-        self._check_by(self.loop.time() + DEADLINE_CHECK_INTERVAL_S)
-
-    def _check_by(self, check_at: float) -> None:
-        """Check the deadlines no later than the event loop time ``check_at``."""
+    def check_by(self, check_at: float) -> None:
+        """Check the deadlines at the event loop time ``check_at``, unless an earlier check is planned."""
         if check_at < self._next_check_at:
             if self._clock is not None:
                 self._clock.cancel()
@@ -501,14 +504,13 @@ class Pools:
         candidates = chain(self._busy, *(pool.watched for pool in self._waiting))
         for connection in [candidate for candidate in candidates if candidate.deadline <= now]:
             connection.expire()
-        for unused in self._unused:
-            for connection in list(takewhile(lambda candidate: candidate.deadline <= now, unused)):
+        for queue in (self._observed, *self._by_lifetime.values()):
+            for connection in list(takewhile(lambda unused: unused.deadline <= now, queue)):
                 connection.expire()
-            if unused:
-                self._check_by(max(next(iter(unused)).deadline, now + DEADLINE_CHECK_INTERVAL_S))
-        self.evict(sum(map(len, self._unused)) - MAX_IDLE)
-        if self._busy or self._deadlines:
-            self._start_timer()
+        self.evict(len(self._unused) - MAX_IDLE)
+        upcoming = chain(self._busy, *(islice(queue, 1) for queue in (self._observed, *self._by_lifetime.values())))
+        next_deadline = now if self._deadlines else min((connection.deadline for connection in upcoming), default=NEVER)
+        self.check_by(max(next_deadline, now + DEADLINE_CHECK_INTERVAL_S))
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""

@@ -179,6 +179,7 @@ class SenderConnection(asyncio.Protocol):
         self._response_started = self._head_done = False
         first_byte_at = now + request.timeouts.first_byte
         self.deadline = first_byte_at if first_byte_at < total_at else total_at
+        self.pools.check_by(self.deadline)
         self.requests_served += 1
         waiter: asyncio.Future[Observation] = self.pools.loop.create_future()
         self.waiter = waiter
