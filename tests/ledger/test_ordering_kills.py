@@ -110,15 +110,18 @@ def produce(app: Redrive, engine: sa.Engine, seed: int, round_number: int) -> se
 
 @pytest.mark.full
 @pytest.mark.alone
-@pytest.mark.parametrize("releases", [("new",) * 4, ("new", "old", "old", "old")], ids=["current", "rolling-deploy"])
+@pytest.mark.parametrize(
+    "old_release", [None, "0.6.0.dev0+1167db8", "0.6.0"], ids=["current", "rolling-deploy", "0.6.0"]
+)
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
-    request: pytest.FixtureRequest, tmp_path: Path, kind: str, releases: tuple[str, ...]
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str, old_release: str | None
 ) -> None:
     url = f"sqlite:///{tmp_path}/l.db" if kind == "sqlite" else request.getfixturevalue("database")
     sources = {"new": environment()["PYTHONPATH"], "old": os.fspath(tmp_path / "old" / "src")}
-    if "old" in releases:
-        extract(commits()["0.6.0.dev0+1167db8"], tmp_path / "old")
+    releases = ("new", "old", "old", "old") if old_release else ("new",) * 4
+    if old_release:
+        extract(commits()[old_release], tmp_path / "old")
     fleet, committed, rng = Fleet(url, tmp_path, sources), set(), random.Random(1)
     engine = sa.create_engine(url.replace("postgresql://", "postgresql+psycopg://"))
     with Redrive(url) as app, ThreadPoolExecutor(PRODUCERS) as pool:
