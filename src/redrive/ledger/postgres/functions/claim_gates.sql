@@ -12,7 +12,9 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
   FROM (VALUES (0::smallint, ''), (1::smallint, of_handler), (2::smallint, of_destination), (3::smallint, of_tenant),
                (4::smallint, (SELECT d.credential FROM {schema}.destination d
-                              WHERE d.destination_id = of_destination AND of_handler = 'webhook'))) v (kind, name)
+                              WHERE d.destination_id = of_destination AND of_handler = 'webhook'
+                                -- evaluated once, and usually null
+                                AND (SELECT min(x.name) FROM {schema}.gate x WHERE x.kind = 4) IS NOT NULL))) v (kind, name)
   JOIN {schema}.gate g ON g.kind = v.kind AND g.name = v.name
 $$;
 
