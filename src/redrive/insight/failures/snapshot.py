@@ -29,7 +29,14 @@ from redrive.insight.failures.records import (
     FailureTotal,
     FailureTrend,
 )
-from redrive.insight.failures.survey import MAX_GROUPS, FailureSurvey, Reader, ScanLimits, survey_failures
+from redrive.insight.failures.survey import (
+    MAX_GROUPS,
+    FailureSurvey,
+    Reader,
+    ScanLimits,
+    is_small_backlog,
+    survey_failures,
+)
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
@@ -148,8 +155,8 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
     estimate = ledger.estimate()
     with contextlib.suppress(_Stopped):
         now = read(lambda tx: ledger_now(tx, estimate))
-        sample = survey_failures(read, now, LIVE_LIMITS).report
-        if sample.complete:
+        is_small = read(lambda tx: is_small_backlog(tx, now, LIVE_LIMITS))
+        if is_small or (sample := survey_failures(read, now, LIVE_LIMITS).report).complete:
             if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
                 ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
         elif try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):

@@ -77,6 +77,14 @@ class FailureSurvey(NamedTuple):
     """Number of handlers, tenants and destinations that ``dead_letters`` omits."""
 
 
+def is_small_backlog(tx: Tx, now: int, limits: ScanLimits) -> bool:
+    """Return whether a survey is certain to stay within ``limits``, without reading any delivery's attempts."""
+    if len(stuck_tenants.find_suspects(tx, now, None, limits.suspects + 1)) > limits.suspects:
+        return False
+    seqs, complete = failures.find_backlog(tx, now, None, limits.failed, limits.scanned)
+    return complete and len(seqs) <= limits.groups
+
+
 def survey_failures(
     read: Reader,
     now: int,
