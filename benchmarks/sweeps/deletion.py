@@ -42,6 +42,9 @@ WITH chosen AS MATERIALIZED (
 gone AS (DELETE FROM note n USING chosen c WHERE n.id = c.id RETURNING n.created_at, n.id)
 SELECT count(*), max(created_at), max(id) FROM gone
 """
+ARCHIVING_LOOP = LOOP.replace(
+    "RETURNING n.created_at, n.id)", "RETURNING n.*), copied AS (INSERT INTO archived_note SELECT * FROM gone)"
+)
 
 
 @contextmanager
@@ -59,12 +62,14 @@ def expired_notes(context: Context) -> Iterator[tuple[str, psycopg.Connection]]:
             raise RunFailed(f"{len(remaining)} rows remain instead of the {len(held)} held rows")
 
 
-def delete_loop(context: Context) -> Figures:
+def delete_loop(context: Context, *, archive: bool = False) -> Figures:
     cutoff, cursor, total = datetime.now(UTC) - timedelta(days=180), [datetime(1970, 1, 1, tzinfo=UTC), 0], 0
     with expired_notes(context) as (_, conn):
+        if archive:  # two indexes, as in redrive's archive
+            conn.execute("CREATE TABLE archived_note (LIKE note INCLUDING INDEXES)")
         started_at = time.perf_counter()
         while True:
-            count, *cursor = conn.execute(LOOP, (cutoff, *cursor)).fetchone()
+            count, *cursor = conn.execute(ARCHIVING_LOOP if archive else LOOP, (cutoff, *cursor)).fetchone()
             total += count
             if count < 5000:
                 return {"rate": total / (time.perf_counter() - started_at)}

@@ -10,6 +10,7 @@ SCENARIO = Scenario(
     rows=[
         against_loop("sweep", f"PostgreSQL: deleting {deletion.ROWS:,} rows", "sweep", at_least=0.8),
         against_loop("archive", "The same, with an archive", "archive", at_least=0.5),
+        against_loop("archiving_loop", "For comparison: the loop, copying rows to an indexed table", "archiving_loop"),
         *(
             Row(
                 f"{database}_{operation}",
@@ -28,6 +29,7 @@ SCENARIO = Scenario(
     ],
     workloads={
         "loop": deletion.delete_loop,
+        "archiving_loop": partial(deletion.delete_loop, archive=True),
         "sweep": deletion.sweep,
         "archive": partial(deletion.sweep, archive="30d"),
         **{database: partial(erasure.measure, database) for database in DATABASES},

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.dialects.postgresql import DOMAIN
 from sqlalchemy.sql.elements import quoted_name
-from sqlalchemy.types import NullType, TypeEngine
+from sqlalchemy.types import NullType, TypeEngine, UserDefinedType
 
 from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
@@ -21,6 +21,12 @@ Types = dict[str, TypeEngine[Any]]
 TEXT: Final = sa.Text()
 NUMBERS: Final = (sa.Integer, sa.BigInteger, sa.SmallInteger)
 _DATE_GLOB: Final = "-".join(("[0-9]" * 4, "[0-9]" * 2, "[0-9]" * 2)) + "*"
+
+
+class _UntypedText(UserDefinedType[str]):
+    """Text that is sent without a type, so that PostgreSQL parses it as the type of the enclosing cast."""
+
+    cache_ok = True
 
 
 def split_name(name: str) -> tuple[str | None, str]:
@@ -76,7 +82,9 @@ def parameter(column: ColumnElement[Any], name: str) -> ColumnElement[Any]:
     """Build a bind parameter for a value of the column."""
     if not is_typed(column):
         return sa.bindparam(name)
-    return sa.cast(sa.bindparam(name, type_=TEXT), without_length(column.type))
+    # A cast from text to a time depends on settings, so PostgreSQL would repeat it for every row.
+    bind_type = _UntypedText() if isinstance(column.type, sa.DateTime | sa.Date) else TEXT
+    return sa.cast(sa.bindparam(name, type_=bind_type), without_length(column.type))
 
 
 def without_length(kind: TypeEngine[Any]) -> TypeEngine[Any]:

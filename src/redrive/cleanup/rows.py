@@ -231,8 +231,9 @@ class Rows:
         recheck = self.is_due(scope), *self.conditions.not_held_conditions(self.graph.root, self._table)
         deletion = sa.delete(self._table).where(key == sa.any_(keys), *recheck)
         deleted_rows = deletion.returning(*_labelled_values(self._key), *returning).cte("gone")
-        last_position = sa.select(array([read(selected_rows.c.age), read(selected_rows.c.key)]))
-        last_position = last_position.order_by(selected_rows.c.age.desc(), selected_rows.c.key.desc()).limit(1)
+        # Without the subquery, PostgreSQL would format every row's position before it sorts them.
+        last_row = sa.select(selected_rows).order_by(*map(sa.desc, selected_rows.c)).limit(1).subquery()
+        last_position = sa.select(array([read(last_row.c.age), read(last_row.c.key)]))
         key_text = deleted_rows.c[0].collate("C")
         joined_keys = sa.func.string_agg(key_text, aggregate_order_by(sa.literal(","), key_text))
         key_bytes = sa.func.convert_to(joined_keys, "UTF8", type_=_BYTES)
