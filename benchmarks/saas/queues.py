@@ -25,6 +25,8 @@ from redrive import UNIQUE, JobSpec, Redrive
 from redrive.domain.policy import JOBS
 
 WORKERS = "benchmarks.saas.workers"
+HISTORY = 2000
+"""Finished jobs in each job ledger. redrive does not cache query plans while a ledger is nearly empty."""
 
 
 class Queue(ABC):
@@ -64,9 +66,9 @@ class Queue(ABC):
     def handler(self, number: int) -> str:
         return f"job_{number % self.handlers}"
 
-    def workers(self, *, processes: int = 1, jobs: int = 1) -> AbstractContextManager[Workers]:
+    def workers(self, *, processes: int = 1, jobs: int = 1, url: str = "") -> AbstractContextManager[Workers]:
         options = WorkerOptions(
-            url=self.url,
+            url=url or self.url,
             concurrency=self.concurrency,
             handlers=self.handlers,
             receiver_port=self.receiver_port,
@@ -124,8 +126,15 @@ class RedriveQueue(PostgresQueue):
         return self.stack.enter_context(application(self.url, self.receiver_port))
 
     def install(self, url: str) -> None:
-        with application(url) as app:
+        with application(url) as app, psycopg.connect(url, autocommit=True) as connection:
             app.init()
+            for batch in batches(range(HISTORY)):
+                app.enqueue_many([self.spec(n) for n in batch], allow_unknown=True)
+            with self.workers(jobs=HISTORY, url=url) as workers:
+                workers.wait_for("the history", lambda: not connection.execute(self.unfinished_query.encode()).rowcount)
+                (process,) = workers.processes
+                process.terminate()  # a killed worker would stay registered in every copy
+                process.wait(TIMEOUT_S)
 
     def worker_command(self) -> Sequence[str]:
         return sys.executable, "-m", "redrive", "worker", "--app", f"{WORKERS}.redrive_app:{self.app_name}"

@@ -61,8 +61,8 @@ class WebhookQueue(PostgresQueue):
 
 class RedriveSender(WebhookQueue, RedriveQueue):
     def install(self, url: str) -> None:
-        super().install(url)
         with application(url, self.receiver_port) as app:
+            app.init()
             for number in range(self.rig.endpoints):
                 secret = f"whsec_{base64.b64encode(signing_key(number)).decode()}"
                 app.endpoints(self.tenant(number)).create(self.rig.receiver.url(number), secret=secret)
