@@ -11,7 +11,7 @@ from pathlib import Path
 from benchmarks import sizing
 from benchmarks.results import Result, load
 
-PAGES = ("docs/benchmarks.md", "docs/sizing.md", "README.md")
+PAGES = ("docs/reference/benchmarks.md", "docs/operate/sizing.md", "README.md")
 SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!-- end -->)", re.DOTALL)
 HEADLINE_ROWS = ("https_burst", "https_cpu", "drain_celery", "drain_graphile", "sequence")
 """The production traffic rows that the README repeats."""

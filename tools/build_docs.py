@@ -84,7 +84,8 @@ def main() -> int:
     for path in [*root.glob("*.md"), *(root / "docs").rglob("*.*")]:
         pages.add(path)
     nav = json.dumps(navigation((root / "docs" / "index.md").read_text(encoding="utf-8")))
-    unlisted = [page.name for page in root.glob("docs/*.md") if f'"{page.name}"' not in nav]
+    names = [page.relative_to(root / "docs") for page in root.glob("docs/**/*.md")]
+    unlisted = [name for name in names if name.parts[0] != "decisions" and f'"{name}"' not in nav]
     problems = pages.problems + [f"docs/{name}: add this page to docs/index.md" for name in unlisted]
     settings = (root / "mkdocs.yml").read_text(encoding="utf-8")
     (build / "mkdocs.yml").write_text(f"{settings}nav: {nav}\n", encoding="utf-8")

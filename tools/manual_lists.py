@@ -16,7 +16,6 @@ from pathlib import Path
 from redrive.cli.command_index import current_spelling
 
 ROOT = Path(__file__).resolve().parent.parent
-LIST_PAGES = ("api.md", "audit.md", "first-job.md")
 
 EXTRAS = {
     "asyncio": "Async SQLAlchemy sessions on SQLite",

@@ -22,7 +22,7 @@ from typing import Any
 
 import griffe
 import typer
-from manual_lists import LIST_PAGES, manual_list  # noqa: F401 (render looks it up by name)
+from manual_lists import manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
 from redrive.bridge import settings as queue_settings
@@ -42,7 +42,6 @@ from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md", *LIST_PAGES)
 PACKAGES = (
     "redrive",
     "redrive.receiver",
@@ -464,20 +463,21 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="fail if a page is out of date instead of updating it")
     check = parser.parse_args().check
     problems = []
-    for name in PAGES:
-        path = ROOT / "docs" / name
+    pages = [path for path in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(path.read_text(encoding="utf-8"))]
+    for path in pages:
+        name = path.relative_to(ROOT)
         old = path.read_text(encoding="utf-8")
         new = render(old)
         heading = ""
         for line in new.splitlines():
             heading = line.lstrip("# ") if line.startswith("#") else heading
             if MISSING in line:
-                problems.append(f"docs/{name}: add a docstring or help text for {heading}: {line}")
+                problems.append(f"{name}: add a docstring or help text for {heading}: {line}")
         if not check:
             path.write_text(new, encoding="utf-8")
         elif new != old:
-            problems.append(f"docs/{name} is out of date: run `make docs`")
-    return report("reference", problems, f"{len(PAGES)} pages")
+            problems.append(f"{name} is out of date: run `make docs`")
+    return report("reference", problems, f"{len(pages)} pages")
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: Work has been due for {{ $value | humanizeDuration }}, and no worker has claimed it.
           action: redrive why
-          runbook: docs/metrics.md#redriveoldestduetooold
+          runbook: docs/reference/metrics.md#redriveoldestduetooold
 
       - alert: RedriveAttemptsWithoutDeliveries
         expr: |
@@ -43,7 +43,7 @@ groups:
             {{ $value | humanize }} attempts for {{ $labels.handler }} in the last hour, and fewer than 10%
             delivered anything new.
           action: redrive doctor
-          runbook: docs/metrics.md#redriveattemptswithoutdeliveries
+          runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
 
       - alert: RedriveDeadLettersGrowing
         expr: increase(redrive_dead_letters_total[1h]) > 10
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} deliveries were dead-lettered in the last hour."
           action: redrive dead count
-          runbook: docs/metrics.md#redrivedeadlettersgrowing
+          runbook: docs/reference/metrics.md#redrivedeadlettersgrowing
 
       - alert: RedriveDeadLettersOld
         expr: last_over_time(redrive_open_dead_letter_age_seconds{by="tenant"}[5m]) > 86400
@@ -62,7 +62,7 @@ groups:
           summary: Tenant {{ $labels.tenant }} has a dead letter that has been open for over a day.
           action: >-
             redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
-          runbook: docs/metrics.md#redrivedeadlettersold
+          runbook: docs/reference/metrics.md#redrivedeadlettersold
 
       - alert: RedriveFailuresIncomplete
         expr: last_over_time(redrive_failures_complete[5m]) == 0
@@ -71,7 +71,7 @@ groups:
         annotations:
           summary: Only part of the backlog is examined for failures, so alerts about them may be missing.
           action: redrive worker list
-          runbook: docs/metrics.md#redrivefailuresincomplete
+          runbook: docs/reference/metrics.md#redrivefailuresincomplete
 
       - alert: RedriveDestinationPausedTooLong
         expr: last_over_time(redrive_destination_paused[5m]) == 1
@@ -81,7 +81,7 @@ groups:
           summary: "{{ $labels.destination }} of tenant {{ $labels.tenant }} has been {{ $labels.why }} for a day."
           action: >-
             redrive why {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--destination={{ template "q" $labels.destination }}{{ with $labels.tenant }} --tenant={{ template "q" . }}{{- end }}
-          runbook: docs/metrics.md#redrivedestinationpausedtoolong
+          runbook: docs/reference/metrics.md#redrivedestinationpausedtoolong
 
       - alert: RedriveEverythingPaused
         expr: last_over_time(redrive_pauses{over="all"}[5m]) > 0
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: All work has been paused for an hour.
           action: redrive status
-          runbook: docs/metrics.md#redriveeverythingpaused
+          runbook: docs/reference/metrics.md#redriveeverythingpaused
 
       - alert: RedriveReleaseHalted
         expr: last_over_time(redrive_releases{state="halted"}[5m]) > 0
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: A replay was halted, manually or because too many deliveries failed again.
           action: redrive replay list
-          runbook: docs/metrics.md#redrivereleasehalted
+          runbook: docs/reference/metrics.md#redrivereleasehalted
 
       - alert: RedriveLeasesExpiring
         expr: increase(redrive_leases_expired_total[15m]) > 5
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: Workers crashed or lost the database during {{ $value | humanize }} attempts in the last 15 minutes.
           action: redrive worker list
-          runbook: docs/metrics.md#redriveleasesexpiring
+          runbook: docs/reference/metrics.md#redriveleasesexpiring
 
       - alert: RedriveSchedulerStalled
         expr: time() - last_over_time(redrive_scheduler_last_tick_timestamp_seconds[5m]) > 300
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: A schedule was due {{ $value | humanizeDuration }} ago and has not been processed.
           action: redrive schedule list
-          runbook: docs/metrics.md#redriveschedulerstalled
+          runbook: docs/reference/metrics.md#redriveschedulerstalled
 
       - alert: RedriveSweepOverdue
         expr: |
@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: Policy {{ $labels.policy }} has {{ $value | humanize }} overdue rows and no recent complete sweep.
           action: redrive sweep list {{ $labels.policy }}
-          runbook: docs/metrics.md#redrivesweepoverdue
+          runbook: docs/reference/metrics.md#redrivesweepoverdue
 
       - alert: RedriveSweepMetricsDown
         expr: last_over_time(redrive_sweep_metrics_up[15m]) == 0
@@ -137,7 +137,7 @@ groups:
         annotations:
           summary: The overdue rows of policy {{ $labels.policy }} cannot be counted.
           action: redrive sweep check {{ $labels.policy }}
-          runbook: docs/metrics.md#redrivesweepmetricsdown
+          runbook: docs/reference/metrics.md#redrivesweepmetricsdown
 
       # Each environment seen in the last week is checked separately.
       - alert: RedriveMetricsAbsent
@@ -150,7 +150,7 @@ groups:
         annotations:
           summary: Metrics from redrive are missing, so its other alerts cannot fire.
           action: redrive status
-          runbook: docs/metrics.md#redrivemetricsabsent
+          runbook: docs/reference/metrics.md#redrivemetricsabsent
 
   # redrive has already told these failures from transient ones, so the rules do not wait.
   - name: redrive-failures
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: Handler {{ $labels.handler }} is failing, with {{ $value | humanize }} waiting or dead.
           action: redrive failures
-          runbook: docs/metrics.md#redrivehandlerfailing
+          runbook: docs/reference/metrics.md#redrivehandlerfailing
 
       - alert: RedriveDestinationFailing
         expr: |
@@ -180,7 +180,7 @@ groups:
             {{ $value | humanize }} waiting or dead.
           action: >-
             redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
-          runbook: docs/metrics.md#redrivedestinationfailing
+          runbook: docs/reference/metrics.md#redrivedestinationfailing
 
       - alert: RedriveTenantStuck
         expr: |
@@ -192,4 +192,4 @@ groups:
           summary: Tenant {{ $labels.tenant }} is {{ $labels.state }}, with {{ $value | humanize }} waiting or dead.
           action: >-
             redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
-          runbook: docs/metrics.md#redrivetenantstuck
+          runbook: docs/reference/metrics.md#redrivetenantstuck

@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: Work has been due for 15m 0s, and no worker has claimed it.
               action: redrive why
-              runbook: docs/metrics.md#redriveoldestduetooold
+              runbook: docs/reference/metrics.md#redriveoldestduetooold
       - {alertname: RedriveMetricsAbsent, eval_time: 15m, exp_alerts: []}
 
   - name: one destination is down, one is busy, one is healthy
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: Handler mail is failing, with 45 waiting or dead.
               action: redrive failures
-              runbook: docs/metrics.md#redrivehandlerfailing
+              runbook: docs/reference/metrics.md#redrivehandlerfailing
       - alertname: RedriveDestinationFailing
         eval_time: 1m
         exp_alerts:
@@ -74,7 +74,7 @@ tests:
             exp_annotations:
               summary: Destination crm of tenant o'neill; rm $(HOME) is failing, with 1 waiting or dead.
               action: redrive failures --tenant='o'\''neill; rm $(HOME)'
-              runbook: docs/metrics.md#redrivedestinationfailing
+              runbook: docs/reference/metrics.md#redrivedestinationfailing
       - alertname: RedriveTenantStuck
         eval_time: 1m
         exp_alerts:
@@ -82,12 +82,12 @@ tests:
             exp_annotations:
               summary: Tenant acme is failing, with 60 waiting or dead.
               action: redrive failures --tenant='acme'
-              runbook: docs/metrics.md#redrivetenantstuck
+              runbook: docs/reference/metrics.md#redrivetenantstuck
           - exp_labels: {severity: page, kind: tenant, state: stuck, tenant: zoe}
             exp_annotations:
               summary: Tenant zoe is stuck, with 9 waiting or dead.
               action: redrive failures --tenant='zoe'
-              runbook: docs/metrics.md#redrivetenantstuck
+              runbook: docs/reference/metrics.md#redrivetenantstuck
       - {alertname: RedriveHandlerFailing, eval_time: 5m, exp_alerts: []}
       - {alertname: RedriveDestinationFailing, eval_time: 5m, exp_alerts: []}
       - {alertname: RedriveTenantStuck, eval_time: 5m, exp_alerts: []}
@@ -121,7 +121,7 @@ tests:
             exp_annotations:
               summary: Handler bill is failing, with 1 waiting or dead.
               action: redrive failures
-              runbook: docs/metrics.md#redrivehandlerfailing
+              runbook: docs/reference/metrics.md#redrivehandlerfailing
 
   - name: a forgotten dead letter, and a backlog that no worker counts
     interval: 1m
@@ -139,7 +139,7 @@ tests:
             exp_annotations:
               summary: Tenant acme has a dead letter that has been open for over a day.
               action: redrive failures --tenant='acme'
-              runbook: docs/metrics.md#redrivedeadlettersold
+              runbook: docs/reference/metrics.md#redrivedeadlettersold
       - {alertname: RedriveFailuresIncomplete, eval_time: 15m, exp_alerts: []}
       - alertname: RedriveFailuresIncomplete
         eval_time: 25m
@@ -148,7 +148,7 @@ tests:
             exp_annotations:
               summary: Only part of the backlog is examined for failures, so alerts about them may be missing.
               action: redrive worker list
-              runbook: docs/metrics.md#redrivefailuresincomplete
+              runbook: docs/reference/metrics.md#redrivefailuresincomplete
 
   - name: attempts rise, and nothing new is delivered
     interval: 1m
@@ -171,12 +171,12 @@ tests:
             exp_annotations:
               summary: 600 attempts for mail in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
-              runbook: docs/metrics.md#redriveattemptswithoutdeliveries
+              runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
           - exp_labels: {severity: page, handler: sync}
             exp_annotations:
               summary: 1.26k attempts for sync in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
-              runbook: docs/metrics.md#redriveattemptswithoutdeliveries
+              runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
 
   - name: new dead letters during a replay
     interval: 1m
@@ -192,7 +192,7 @@ tests:
             exp_annotations:
               summary: 60 deliveries were dead-lettered in the last hour.
               action: redrive dead count
-              runbook: docs/metrics.md#redrivedeadlettersgrowing
+              runbook: docs/reference/metrics.md#redrivedeadlettersgrowing
       - {alertname: RedriveDeadLettersGrowing, eval_time: 4h, exp_alerts: []}
 
   - name: pauses that were forgotten
@@ -210,7 +210,7 @@ tests:
             exp_annotations:
               summary: acme of tenant default has been paused for a day.
               action: redrive why --destination='acme' --tenant='default'
-              runbook: docs/metrics.md#redrivedestinationpausedtoolong
+              runbook: docs/reference/metrics.md#redrivedestinationpausedtoolong
       - {alertname: RedriveEverythingPaused, eval_time: 1h, exp_alerts: []}
       - alertname: RedriveEverythingPaused
         eval_time: 130m
@@ -219,7 +219,7 @@ tests:
             exp_annotations:
               summary: All work has been paused for an hour.
               action: redrive status
-              runbook: docs/metrics.md#redriveeverythingpaused
+              runbook: docs/reference/metrics.md#redriveeverythingpaused
       - {alertname: RedriveEverythingPaused, eval_time: 3h, exp_alerts: []}
 
   - name: a halted replay
@@ -236,7 +236,7 @@ tests:
             exp_annotations:
               summary: A replay was halted, manually or because too many deliveries failed again.
               action: redrive replay list
-              runbook: docs/metrics.md#redrivereleasehalted
+              runbook: docs/reference/metrics.md#redrivereleasehalted
 
   - name: workers that die
     interval: 1m
@@ -251,7 +251,7 @@ tests:
             exp_annotations:
               summary: Workers crashed or lost the database during 15 attempts in the last 15 minutes.
               action: redrive worker list
-              runbook: docs/metrics.md#redriveleasesexpiring
+              runbook: docs/reference/metrics.md#redriveleasesexpiring
 
   - name: a stalled scheduler
     interval: 1m
@@ -266,7 +266,7 @@ tests:
             exp_annotations:
               summary: A schedule was due 15m 0s ago and has not been processed.
               action: redrive schedule list
-              runbook: docs/metrics.md#redriveschedulerstalled
+              runbook: docs/reference/metrics.md#redriveschedulerstalled
 
   - name: missing metrics
     interval: 1m
@@ -281,7 +281,7 @@ tests:
             exp_annotations:
               summary: Metrics from redrive are missing, so its other alerts cannot fire.
               action: redrive status
-              runbook: docs/metrics.md#redrivemetricsabsent
+              runbook: docs/reference/metrics.md#redrivemetricsabsent
 
   - name: a policy without a complete sweep, beside a healthy one and an idle one
     interval: 5m
@@ -301,7 +301,7 @@ tests:
             exp_annotations:
               summary: Policy notes has 40 overdue rows and no recent complete sweep.
               action: redrive sweep list notes
-              runbook: docs/metrics.md#redrivesweepoverdue
+              runbook: docs/reference/metrics.md#redrivesweepoverdue
 
   - name: a swept database that cannot be read
     interval: 1m
@@ -316,7 +316,7 @@ tests:
             exp_annotations:
               summary: The overdue rows of policy notes cannot be counted.
               action: redrive sweep check notes
-              runbook: docs/metrics.md#redrivesweepmetricsdown
+              runbook: docs/reference/metrics.md#redrivesweepmetricsdown
 
   - name: a sudden outage, beside old failures, an expired series and a healthy environment
     interval: 1m
@@ -341,7 +341,7 @@ tests:
             exp_annotations:
               summary: 200 attempts for webhook in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
-              runbook: docs/metrics.md#redriveattemptswithoutdeliveries
+              runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
       - {alertname: RedriveAttemptsWithoutDeliveries, eval_time: 135m, exp_alerts: []}
 
   - name: one environment disappears while another is redeployed
@@ -358,7 +358,7 @@ tests:
             exp_annotations: &absent
               summary: Metrics from redrive are missing, so its other alerts cannot fire.
               action: redrive status
-              runbook: docs/metrics.md#redrivemetricsabsent
+              runbook: docs/reference/metrics.md#redrivemetricsabsent
 
   - name: an exporter that was never scraped
     interval: 1m

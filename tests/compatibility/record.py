@@ -153,7 +153,7 @@ def write_library(release_dir: Path, library: str) -> None:
 
 def documented(source: Path) -> Iterator[ast.Module]:
     """The Python that a release showed its users: its pages, its examples, and its typed program."""
-    for page in (source / "README.md", *sorted((source / "docs").glob("*.md"))):
+    for page in (source / "README.md", *sorted((source / "docs").rglob("*.md"))):
         for block in re.findall(r"^```python\n(.*?)^```", page.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL):
             yield ast.parse(block)
     for file in (source / "tests" / "typing" / "api.py", *sorted((source / "examples").rglob("*.py"))):

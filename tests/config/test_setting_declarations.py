@@ -55,7 +55,9 @@ SMALLEST_TABLES = {
 
 
 def documented_defaults(heading: str) -> dict[str, str]:
-    return dict(re.findall(r"^\| `(\w+)` \| `([^`]+)` \|", section("configuration.md", heading), re.MULTILINE))
+    return dict(
+        re.findall(r"^\| `(\w+)` \| `([^`]+)` \|", section("reference/configuration.md", heading), re.MULTILINE)
+    )
 
 
 def load_file(directory: Path, content: bytes) -> Settings:
@@ -76,8 +78,8 @@ def test_every_toml_section_and_queue_option_has_an_entry_in_the_option_declarat
 
 @pytest.mark.parametrize("heading", SECTIONS)
 def test_every_option_has_a_reference_entry_with_its_description(heading: str) -> None:
-    assert keys("configuration.md", heading) == SECTIONS[heading].keys()
-    reference = section("configuration.md", heading)
+    assert keys("reference/configuration.md", heading) == SECTIONS[heading].keys()
+    reference = section("reference/configuration.md", heading)
     for key, option in SECTIONS[heading].items():
         assert option.description, key
         assert option.description.replace("``", "`") in reference, key
@@ -172,6 +174,7 @@ def test_toml_parsing_and_name_suggestions_each_live_in_one_module(library: str,
     assert users == {module}
 
 
-@pytest.mark.parametrize("page", ["sweeps.md", "queues.md", "consuming.md", "importing.md"])
-def test_sweep_and_queue_docs_do_not_duplicate_the_configuration_reference_tables(page: str) -> None:
-    assert "| Option |" not in (ROOT / "docs" / page).read_text(encoding="utf-8")
+@pytest.mark.parametrize("folder", ["sweeps", "brokers"])
+def test_sweep_and_queue_docs_do_not_duplicate_the_configuration_reference_tables(folder: str) -> None:
+    for page in (ROOT / "docs" / folder).glob("*.md"):
+        assert "| Option |" not in page.read_text(encoding="utf-8"), page

@@ -22,18 +22,18 @@ from redrive.errors import RedriveError
 @pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
 def test_every_exported_name_is_in_the_python_api_reference(package: str) -> None:
     for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
-        assert section("python-api.md", f"`{package}.{name}`").strip()
+        assert section("reference/python-api.md", f"`{package}.{name}`").strip()
 
 
 def test_the_python_reference_shows_default_values_and_omits_internal_methods() -> None:
-    page = (ROOT / "docs/python-api.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/python-api.md").read_text(encoding="utf-8")
     assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
-    assert '= "2d"' in section("python-api.md", "`redrive.Policy`")
+    assert '= "2d"' in section("reference/python-api.md", "`redrive.Policy`")
     assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
 
 
 def test_cli_reference_lists_every_command_and_option() -> None:
-    shared = keys("cli.md", "Global options")
+    shared = keys("reference/cli.md", "Global options")
     for path, command in COMMANDS.items():
         if not command.hidden:
             flags = {
@@ -43,15 +43,15 @@ def test_cli_reference_lists_every_command_and_option() -> None:
                 for flag in parameter.opts
                 if flag.startswith("-")
             }
-            assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
+            assert flags <= shared | (set() if path == "redrive" else keys("reference/cli.md", path)), path
 
 
 def test_configuration_reference_lists_every_environment_variable_that_is_not_a_setting() -> None:
-    assert keys("configuration.md", "Environment variables") == settings._NON_SETTING_VARIABLES
+    assert keys("reference/configuration.md", "Environment variables") == settings._NON_SETTING_VARIABLES
 
 
 def test_the_configuration_example_follows_the_documented_precedence(tmp_path: Path) -> None:
-    example = section("configuration.md", "Configuration").split("```")[1].removeprefix("toml")
+    example = section("reference/configuration.md", "Configuration").split("```")[1].removeprefix("toml")
     (tmp_path / "redrive.toml").write_text(example + '[profile.prod.limits.all]\nrate = "600/m"')
     loaded = settings.load(environ={"REDRIVE_PROCESSES": "2"}, cwd=tmp_path, profile="prod")
     assert (loaded.app, loaded.environment, loaded.processes) == ("shop.tasks:app", "production", 2)
@@ -62,10 +62,10 @@ def test_reference_docs_list_every_error_code_exit_code_and_outcome_category() -
     errors = [RedriveError]
     for error in errors:
         errors += [subclass for subclass in error.__subclasses__() if subclass.__module__.startswith("redrive.")]
-    assert {error.code for error in errors} <= keys("errors.md", "Error codes")
-    assert {str(error.exit_status) for error in errors} <= keys("cli.md", "Exit codes")
-    assert keys("errors.md", "Outcomes") == set(OutcomeKind)
-    assert keys("errors.md", "Categories") == set(Category)
+    assert {error.code for error in errors} <= keys("reference/errors.md", "Error codes")
+    assert {str(error.exit_status) for error in errors} <= keys("reference/cli.md", "Exit codes")
+    assert keys("reference/errors.md", "Outcomes") == set(OutcomeKind)
+    assert keys("reference/errors.md", "Categories") == set(Category)
 
 
 @pytest.mark.slow

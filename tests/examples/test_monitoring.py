@@ -129,7 +129,7 @@ def test_every_query_uses_exported_metrics_and_labels(page: Page) -> None:
 @pytest.mark.promise("metrics-asked-for")
 def test_metrics_docs_list_every_exported_metric_and_its_labels(page: Page) -> None:
     documented = {}
-    for row in re.findall(r"^\| (`redrive_.*)$", (ROOT / "docs" / "metrics.md").read_text(), re.MULTILINE):
+    for row in re.findall(r"^\| (`redrive_.*)$", (ROOT / "docs" / "reference/metrics.md").read_text(), re.MULTILINE):
         names, labels, _ = re.split(r"\s*\|\s*", row, maxsplit=2)
         documented |= {name: set(re.findall(r"`(\w+)`", labels)) for name in re.findall(r"`(\w+)`", names)}
     assert documented == {name: metric.labels - {"le"} for name, metric in page.metrics.items()}
@@ -161,13 +161,13 @@ def test_each_alert_fires_when_it_should_and_is_quiet_when_not() -> None:
 
 @pytest.mark.promise("alerts-fire")
 def test_each_alert_names_a_command_and_an_existing_runbook_section() -> None:
-    docs = (ROOT / "docs" / "metrics.md").read_text()
+    docs = (ROOT / "docs" / "reference/metrics.md").read_text()
     rules = RULE.findall((MONITORING / "alerts.yml").read_text())
     assert len(rules) >= 9
     for name, rule in rules:
         annotations: dict[str, Any] = dict(re.findall(r"^ +(action|runbook): (?:>-\n +)?(.+)$", rule, re.MULTILINE))
         assert annotations["action"].startswith("redrive "), name
-        assert annotations["runbook"] == f"docs/metrics.md#{name.lower()}"
+        assert annotations["runbook"] == f"docs/reference/metrics.md#{name.lower()}"
         section = docs.partition(f"\n### {name}\n")[2].partition("\n#")[0]
         command = annotations["action"].partition(" {{")[0]
         assert command in section, f"{name}: its section does not say {command}"

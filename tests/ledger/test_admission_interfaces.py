@@ -254,7 +254,7 @@ def test_sql_publish_refuses_the_whole_event_if_one_destination_is_full(shop: Le
 
 
 def test_producer_role_needs_no_extra_grants_for_queue_depth_limits(shop: Ledger, database: str) -> None:
-    page = Path(__file__).parents[2] / "docs" / "sql.md"
+    page = Path(__file__).parents[2] / "docs" / "reference/sql.md"
     grants, _ = (part for part in page.read_text("utf-8").split("```") if part.startswith("sql\nGRANT"))
     role = f"shop_{database.rpartition('/')[2]}"
     call = "SELECT decided FROM redrive.enqueue('job', key => %s, tenant => %s)"

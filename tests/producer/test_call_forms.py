@@ -22,7 +22,7 @@ from redrive.errors import NotFound, PayloadInvalid
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings
 
-PAGE = Path(__file__).parents[2] / "docs" / "sql.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference/sql.md"
 BatchMethod = Callable[[Iterable[Any]], list[Any]]
 
 
@@ -156,7 +156,7 @@ def test_async_enqueue_accepts_a_sqlalchemy_async_scoped_session(app: Redrive, u
 
 @pytest.fixture
 def producers_url(database: str) -> Iterator[str]:
-    """A ledger as a role sees it that has the grants of docs/sql.md."""
+    """A ledger as a role sees it that has the grants of docs/reference/sql.md."""
     grants, _ = re.findall(r"```sql\n(GRANT .*?)```", PAGE.read_text("utf-8"), re.DOTALL)  # and a worker's
     role = f"shop_{database.rpartition('/')[2]}"
     with Redrive(database) as app:

@@ -35,11 +35,11 @@ def measure(folder: Path, rows: list[Row], rates: list[tuple[str, int]], version
 
 
 def publish(folder: Path) -> str:
-    (folder / "docs").mkdir()
     for page in PAGES:
+        (folder / page).parent.mkdir(parents=True, exist_ok=True)
         (folder / page).write_text(PAGE)
     write_report(folder, folder)
-    return (folder / "docs" / "benchmarks.md").read_text()
+    return (folder / "docs" / "reference/benchmarks.md").read_text()
 
 
 @pytest.mark.parametrize(("median", "passes"), [(90, True), (89, False)])
@@ -64,8 +64,8 @@ def test_partial_rerun_updates_only_its_rows_and_the_report_names_both_versions(
 
 
 def test_manual_shows_the_saved_results(tmp_path: Path) -> None:
-    (tmp_path / "docs").mkdir()
     for page in PAGES:
+        (tmp_path / page).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(ROOT / page, tmp_path / page)
     write_report(PUBLISHED, tmp_path)
     for page in PAGES:

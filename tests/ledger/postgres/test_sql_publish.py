@@ -17,7 +17,7 @@ from redrive import Conflict, Policy, Redrive
 from redrive.domain import identity
 from redrive.errors import LedgerError
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "sql.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference/sql.md"
 
 
 @pytest.fixture
