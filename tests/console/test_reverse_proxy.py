@@ -61,7 +61,7 @@ def client(site: Deployment) -> Iterator[httpx2.Client]:
 
 
 def test_deployment_docs_contain_the_tested_nginx_configuration() -> None:
-    assert (EXAMPLES / "nginx.conf").read_text() in (EXAMPLES.parents[1] / "docs" / "deploy.md").read_text()
+    assert (EXAMPLES / "nginx.conf").read_text() in (EXAMPLES.parents[1] / "docs/operate/deploy.md").read_text()
 
 
 @pytest.mark.full

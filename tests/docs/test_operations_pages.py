@@ -16,12 +16,12 @@ DOCS = Path(__file__).parents[2] / "docs"
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Create a ledger with the documented retention settings."""
     monkeypatch.chdir(tmp_path)
-    (settings,) = re.findall(r"```toml\n(.*?)```", (DOCS / "retention.md").read_text("utf-8"), re.DOTALL)
+    (settings,) = re.findall(r"```toml\n(.*?)```", (DOCS / "operate/maintenance.md").read_text("utf-8"), re.DOTALL)
     Path("redrive.toml").write_text(settings)
     ok("init")
 
 
-@pytest.mark.parametrize("name", ["retention.md", "monitoring.md", "audit.md"])
+@pytest.mark.parametrize("name", ["operate/maintenance.md", "monitoring.md", "audit.md"])
 def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
     commands = re.findall(r"^\$ redrive ([^#>\n]+)", (DOCS / name).read_text("utf-8"), re.MULTILINE)
     finite = [command for command in commands if "--listen" not in command]
@@ -34,5 +34,5 @@ def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
 
 
 def test_check_command_prints_the_number_of_days_for_which_the_docs_say_idempotency_keys_are_kept() -> None:
-    (days,) = re.findall(r"for (\d+) days", (DOCS / "retention.md").read_text("utf-8"))
+    (days,) = re.findall(r"for (\d+) days", (DOCS / "operate/maintenance.md").read_text("utf-8"))
     assert re.search(rf"\b{days} ?d", ok("check").out)
