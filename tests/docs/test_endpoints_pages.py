@@ -23,7 +23,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.slow
 def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.CaptureFixture[str]) -> None:
-    start, *steps, erase = examples("endpoints")
+    start, *steps, erase = (code for code in examples("webhooks/customers") if "# urls.py" not in code)
     names: dict[str, Any] = {}
     exec(start, names)
     with names["app"] as app, closing(names["receiver"]) as receiver:
@@ -42,19 +42,18 @@ def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.Cap
         names["acme"].send_example(names["endpoint"])
         app.run(burst=True)
         assert capsys.readouterr().out == f"mail to acme: {receiver.url} is disabled\n"
-    names["engine"].dispose()
 
 
 def test_signature_examples_sign_with_an_imported_secret_and_rotate_it() -> None:
     with closing(SandboxReceiver()) as receiver:
         local = AddressPolicy.build(["127.0.0.0/8"], [receiver.port], allow_http=True)
         names: dict[str, Any] = {"local": local, "access_token": lambda tenant: f"token-of-{tenant}"}
-        start, *steps, rotate = examples("signatures")
-        exec(start.replace("    secret_keys=", "    address_policy=local, secret_keys="), names)
+        start, add_signer, rotate = examples("webhooks/protocol")[1:4]
+        start = start.replace("https://acme.example/hooks", receiver.url)
+        exec(start.replace("secret_keys=", "address_policy=local, secret_keys="), names)
         app: Redrive = names["app"]
         with app:
-            for step in steps:
-                exec(step.replace("https://acme.example/hooks", receiver.url), names)
+            exec(add_signer, names)
             app.publish("order.paid", {"order": 1}, event_id=1, tenant="acme")
             app.run(burst=True)
             exec(rotate, names)

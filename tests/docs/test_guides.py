@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
+import shlex
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from types import ModuleType
 from unittest.mock import Mock, patch
@@ -11,9 +12,10 @@ from unittest.mock import Mock, patch
 import pytest
 from fastapi.testclient import TestClient
 from sqlalchemy import Engine, text
+from tests.support.cli_rig import ok
 from tests.support.pages import examples
 
-from redrive import Conflict, Redrive, Unknown
+from redrive import Redrive, Unknown
 from redrive.testing import Sandbox
 
 Load = Callable[[str], ModuleType]
@@ -37,16 +39,21 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             value.dispose()
 
 
-def test_jobs_example_deduplicates_by_key_and_distinguishes_int_from_string_keys(
+def test_coordination_example_passes_the_results_of_a_batch_to_its_callback(
     load: Load, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    app = load("jobs").app
+    page = load("jobs/coordination")
+    page.app.run(burst=True)
+    assert page.batch.status().state == "succeeded"
+    assert capsys.readouterr().out == "[0, 1, 2]\n"
+
+
+def test_schedule_example_passes_its_payload_and_due_time(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+    app = load("jobs/schedules").app
+    assert app.tenant_schedules.payload("digest", tenant="acme") == {"days": 7}
+    app.schedules.run("report", at=datetime(2026, 8, 21, tzinfo=UTC))
     app.run(burst=True)
-    assert capsys.readouterr().out == "invoice for A-1\n"
-    assert not app.enqueue("invoice", {"id": "A-1"}, key="A-1").created
-    with pytest.raises(Conflict):
-        app.enqueue("invoice", {"id": "A-2"}, key="A-1")
-    assert all(app.enqueue("invoice", {}, key=key).created for key in (7, "7"))
+    assert "1 days before 2026-08-21" in capsys.readouterr().out
 
 
 @pytest.mark.slow
@@ -54,18 +61,18 @@ def test_jobs_example_deduplicates_by_key_and_distinguishes_int_from_string_keys
 def test_payment_example_checks_for_an_existing_charge_before_retrying(
     load: Load, lookups: list[bool | None], charges: int
 ) -> None:
-    page = load("retries")
+    page = load("jobs/retries")
     page.payments = Mock(exists=Mock(side_effect=lookups), charge=Mock(side_effect=[Unknown(), None]))
     with Sandbox(page.app) as sandbox:
-        page.app.enqueue("charge", {"cents": 4200}, key="A-1")
+        page.charge.enqueue(4200)
         sandbox.drain()
     assert (page.payments.exists.call_count, page.payments.charge.call_count) == (len(lookups), charges)
 
 
 def test_outbox_example_commits_or_rolls_back_the_order_row_and_its_event_together(load: Load) -> None:
-    page = load("outbox")
+    page = load("jobs/transactions")
     page.place_order("A-1")
-    with patch.object(page.app, "enqueue", side_effect=RuntimeError), pytest.raises(RuntimeError):
+    with patch.object(page, "award_points", Mock(using=Mock(side_effect=RuntimeError))), pytest.raises(RuntimeError):
         page.place_order("A-2")
     page.app.run(burst=True)
     with page.engine.connect() as connection:
@@ -74,26 +81,15 @@ def test_outbox_example_commits_or_rolls_back_the_order_row_and_its_event_togeth
     assert [event.created for event in republished] == [False, True]
 
 
-def test_an_embedded_worker_runs_a_batch(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
-    page = load("asyncio")
-    assert [job.created for job in page.jobs] == [n != 1 for n in range(100)]
-    assert [event.created for event in page.events] == [True] * 100
-
-    async def work() -> list[str]:
-        lines: list[str] = []
-        async with asyncio.timeout(60), page.background_worker():
-            while len(lines) < 100:
-                lines += capsys.readouterr().out.splitlines()
-                await asyncio.sleep(0.01)
-        return lines
-
-    assert sorted(asyncio.run(work())) == sorted(f"reindexed {n}" for n in range(100))
-
-
+@pytest.mark.slow
 def test_a_destination_is_registered_and_changed(load: Load) -> None:
-    page = load("sending-webhooks")
+    export, *commands = "".join(examples("webhooks/sending", "sh")).replace("\\\n", "").splitlines()
+    for command in commands:
+        ok(*shlex.split(command)[1:], env={"REDRIVE_LEDGER": export.removeprefix("export REDRIVE_LEDGER=")})
+    page = load("webhooks/sending")
     assert len(page.event.deliveries) == 1
-    assert page.app.destinations.get("accounting", tenant="acme").settings == page.updated != page.current
+    settings = page.app.destinations.get("accounting", tenant="acme").settings
+    assert (settings.timeouts.total, len(settings.secrets)) == (60, 2)
     assert page.app.publish("order.item.added", {}, event_id="item", tenant="acme").deliveries == ()
 
 

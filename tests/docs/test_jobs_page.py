@@ -1,4 +1,4 @@
-"""The job tutorial runs, and the tests in the testing guide pass against it."""
+"""The task guide's first job runs, and the tests in the testing guide pass against it."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from tests.support.pages import examples
 
 
 @pytest.mark.promise("jobs-page")
-def test_job_tutorial_and_testing_guide_examples_run(tmp_path: Path) -> None:
-    (shop,) = examples("first-job")
+def test_first_task_and_testing_guide_examples_run(tmp_path: Path) -> None:
+    shop, enqueue, *_ = examples("jobs/tasks")
     (tmp_path / "shop.py").write_text(shop)
-    (tmp_path / "test_shop.py").write_text("\n".join(examples("testing")))
-    subprocess.run([sys.executable, "shop.py"], cwd=tmp_path, env=environment(), check=True, timeout=300)
+    (tmp_path / "test_shop.py").write_text("\n".join(examples("jobs/testing")))
+    subprocess.run([sys.executable, "-c", enqueue], cwd=tmp_path, env=environment(), check=True, timeout=300)
     worker_run = call("worker", "--burst", cwd=tmp_path, REDRIVE_APP="shop:app")
-    assert "mail to ada@example.org, attempt 1 of dlv_" in worker_run.out
+    assert "invoice for A-1, attempt 1" in worker_run.out
     assert "delivered" in call("delivery", "list", cwd=tmp_path, REDRIVE_APP="shop:app").out
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_shop.py"]
     pytest_run = subprocess.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)

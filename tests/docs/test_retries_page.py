@@ -13,7 +13,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.worker.settings import WorkerSettings
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "retries.md").read_text()
+PAGE = (DOCS / "jobs/retries.md").read_text()
 
 
 def retry_span_us(policy: Policy, u: float) -> int:
@@ -56,7 +56,9 @@ def test_documented_retry_schedules_match_the_default_policies(
 
 def test_documented_worker_concurrency_matches_the_default_settings() -> None:
     settings = WorkerSettings()
-    assert f"{settings.slots} slots by default, or {settings.for_threads().slots} " in (DOCS / "jobs.md").read_text()
+    assert (
+        f"{settings.slots} slots by default, or {settings.for_threads().slots} " in (DOCS / "jobs/tasks.md").read_text()
+    )
     assert settings.spare == settings.slots // 5
 
 

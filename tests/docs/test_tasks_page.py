@@ -1,32 +1,71 @@
 """The examples in the task guide run, and tasks work with schedules and the sandbox."""
 
-from datetime import date
+import asyncio
+import sys
+from decimal import Decimal
+from types import ModuleType
 
 import pytest
 from tests.support.pages import examples
 
-from redrive import ConfigError, Redrive
+from redrive import ConfigError, Conflict, Permanent, Redrive
 from redrive.testing import Sandbox
 
 
-def test_examples_in_the_tasks_guide_run(tmp_path, monkeypatch, capsys):
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    """Run the guide's examples as the module ``shop``."""
     monkeypatch.chdir(tmp_path)
-    first, *other_examples = examples("tasks")
-    shop = {"__name__": "shop"}
-    exec(first, shop)
-    app, send_invoice = shop["app"], shop["send_invoice"]
-    with Sandbox(app) as sandbox:
-        exec("\n".join(other_examples), shop)
-        sandbox.assert_enqueued(send_invoice, times=4)
-        sandbox.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": shop["due"]}, times=1)
+    module = ModuleType("shop")
+    monkeypatch.setitem(sys.modules, "shop", module)
+    exec("\n".join(examples("jobs/tasks")), vars(module))
+    with module.app:
+        yield module
+
+
+def test_embedded_worker_runs_the_jobs_that_are_due(shop, capsys):
+    async def work():
+        output = ""
+        async with asyncio.timeout(60), shop.background_worker():
+            while output.count("invoice for") < 101:
+                output += capsys.readouterr().out
+                await asyncio.sleep(0.01)
+        return output
+
+    output = asyncio.run(work())
+    assert [output.count(order) for order in ("A-1", "A-2", "B-")] == [1, 0, 100]
+    assert shop.job.result(timeout=10) == Decimal("9.50")
+
+
+def test_key_deduplicates_and_distinguishes_integers_from_strings(shop):
+    keyed_task = shop.send_invoice.using(key="A-2", tenant="acme")
+    assert not keyed_task.enqueue("A-2", total=20).created
+    with pytest.raises(Conflict):
+        keyed_task.enqueue("A-2", total=21)
+    assert all(shop.send_invoice.using(key=key).enqueue("A-3", total=1).created for key in (7, "7"))
+
+
+def test_sandbox_matches_typed_arguments(shop):
+    with Sandbox(shop.app) as sandbox:
+        shop.send_invoice.enqueue("A-1", total=5)
+        sandbox.assert_enqueued(shop.send_invoice, {"order": "A-1", "total": Decimal(5)}, times=1)
         with pytest.raises(AssertionError):
-            sandbox.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": date.min})
-        assert len(sandbox.deliveries(shop["charge"])) == 1
-        app.schedules.run("nightly-report")
-        app.schedules.pause("nightly-report", reason="registered after the sandbox started")
-        sandbox.drain()
-    output = capsys.readouterr().out
-    assert [output.count(text) for text in ("Monday", "key dlv_", "days before 20")] == [4, 1, 1]
+            sandbox.assert_enqueued(shop.send_invoice, {"order": "A-1", "total": Decimal(6)})
+        assert len(sandbox.deliveries(shop.send_invoice)) == 1
+
+
+def test_middleware_passes_the_request_id_and_the_hook_reports_a_dead_letter(shop, capsys):
+    @shop.app.task(name="reject")
+    def reject():
+        print(shop.request_id.get())
+        raise Permanent
+
+    with Sandbox(shop.app) as sandbox:
+        token = shop.request_id.set("request-1")
+        reject.enqueue()
+        shop.request_id.reset(token)
+        sandbox.drain(may_die=True)
+    assert capsys.readouterr().out == "request-1\nreject failed: permanent\n"
 
 
 def test_task_can_have_several_schedules_and_omit_the_due_parameter():

@@ -1,4 +1,4 @@
-"""docs/webhooks.md says what the code does: every row of its tables, its headers, its way to verify."""
+"""The tables, headers and verification example in docs/webhooks/protocol.md match the code."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Res
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.signing import Signer, generate_secret
 
-PAGE = (Path(__file__).parents[2] / "docs" / "webhooks.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "webhooks/protocol.md").read_text()
 TABLE = OutcomeTable()
 
 
@@ -127,7 +127,7 @@ def test_documented_http_status_overrides_and_duplicate_response_handling_match_
 
 @pytest.mark.promise("webhooks-page-true")
 def test_documented_verification_example_works() -> None:
-    (code,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+    code, *_ = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     scope: dict[str, Callable[..., bool]] = {}
     exec(code, scope)
     old, new, unrelated = generate_secret(), generate_secret(), generate_secret()

@@ -27,7 +27,7 @@ from tests.support.engine_support import (
 from tests.support.services.process import free_port
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "receiver"
-PAGE = EXAMPLES.parents[1] / "docs" / "receiver.md"
+PAGE = EXAMPLES.parents[1] / "docs" / "webhooks/protocol.md"
 COMMANDS = {
     "fastapi": ["-m", "uvicorn", "--app-dir", str(EXAMPLES), "with_fastapi:api", "--port"],
     "flask": ["-m", "flask", "--app", str(EXAMPLES / "with_flask.py"), "run", "--port"],
@@ -74,8 +74,8 @@ def post(port: int, headers: dict[str, str], body: bytes) -> tuple[int | None, d
 
 
 def documented_client_script() -> str:
-    """What docs/receiver.md sends."""
-    return re.findall(r"^```python\n(.*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
+    """Return the guide's script that sends a signed request twice."""
+    return re.findall(r"^```python\n(.*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[-1]
 
 
 @pytest.mark.promise("receiver-acts-once", "receiver-examples", "receiver-page")

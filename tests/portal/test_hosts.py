@@ -13,6 +13,8 @@ from tests.support.cli_rig import environment
 from tests.support.django_rig import Project
 from tests.support.pages import ROOT, examples
 
+from redrive import Redrive
+
 
 @pytest.mark.slow
 def test_portal_is_served_behind_djangos_login(tmp_path):
@@ -36,11 +38,11 @@ def test_example_prints_a_working_link_and_cleans_up(tmp_path):
 
 def test_guide_mounts_the_portal_and_creates_and_revokes_a_link(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    names = {}
-    mount, create_link, revoke, _ = examples("portal")
-    exec(mount, names)
-    with names["app"] as app:
+    mount, _, create_link, revoke = examples("webhooks/customers")[-5:-1]
+    with Redrive(secret_keys=["any text of 32 characters or more"]) as app:
         app.init()
+        names = {"app": app, "acme": app.endpoints("acme")}
+        exec(mount, names)
         exec(create_link, names)
         browser = TestClient(names["site"])
         assert browser.get(names["link"]).status_code == 200

@@ -320,8 +320,8 @@ def test_missing_inbox_table_error_explains_how_to_create_it(url: str) -> None:
 
 @pytest.mark.promise("receiver-page")
 def test_receiver_docs_example_works_as_printed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (Path(__file__).resolve().parents[2] / "docs" / "receiver.md").read_text("utf-8")
-    code, _ = re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    page = (Path(__file__).resolve().parents[2] / "docs" / "webhooks/protocol.md").read_text("utf-8")
+    *_, code, _ = re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     secret, body = generate_secret(), b'{"total_cents": 4200}'
     monkeypatch.chdir(tmp_path)
     scope: dict[str, Any] = {}

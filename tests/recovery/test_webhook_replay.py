@@ -160,7 +160,7 @@ def test_replay_after_a_lost_response_keeps_the_delivery_id(endpoint: Receiver) 
 def test_replay_after_a_lost_response_takes_effect_once(
     endpoint: Receiver, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The receiver remembers what it has seen, as docs/receiver.md says."""
+    """The receiver remembers what it has seen, as docs/webhooks/protocol.md says."""
     secret = f"whsec_{b64encode(bytes(range(32))).decode()}"
     monkeypatch.setenv("SHOP_SECRET", secret)
     engine, inbox = create_engine(f"sqlite:///{tmp_path}/receiver.db"), Inbox()

@@ -138,11 +138,11 @@ def test_schedule_with_a_missing_handler_fails_worker_startup(tmp_path: Path) ->
 
 def test_documented_python_and_toml_schedules_are_equivalent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    page = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text("utf-8")
-    (code,), (table,) = (re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL) for kind in ("python", "toml"))
-    namespace: dict[str, Any] = {}
+    page = (Path(__file__).parents[2] / "docs" / "jobs/schedules.md").read_text("utf-8")
+    (code, *_), (table, *_) = (re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL) for kind in ("python", "toml"))
+    namespace: dict[str, Any] = {"__name__": "shop"}
     exec(code, namespace)
-    report = namespace["jobs"].known_schedules["report"]
+    report = namespace["app"].known_schedules["report"]
     toml_schedule = parse_schedules(tomllib.loads(table)["schedules"])["report"]
     assert str(report.timing) == str(toml_schedule.timing) == "0 2 * * * Europe/Berlin"
     assert (report.handler, report.catch_up, report.overlap) == (
@@ -156,7 +156,7 @@ def test_documented_python_and_toml_schedules_are_equivalent(tmp_path: Path, mon
 @pytest.mark.promise("schedule-run-repeatable")
 def test_documented_http_trigger_is_idempotent(tmp_path: Path) -> None:
     required("curl")
-    page = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text("utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "jobs/schedules.md").read_text("utf-8")
     (block,) = re.findall(r"```console\n(\$ TOKEN=.*?)```", page, re.DOTALL)
     due_times: list[str] = []
     with Redrive(f"sqlite:///{tmp_path}/r.db") as app:
