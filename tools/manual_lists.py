@@ -19,7 +19,7 @@ ROOT = Path(__file__).resolve().parent.parent
 
 EXTRAS = {
     "asyncio": "Async SQLAlchemy sessions on SQLite",
-    "bullmq": "BullMQ [queues](queues.md)",
+    "bullmq": "BullMQ [queues](../brokers/queues.md)",
     "console": "The web console, the customer portal and the REST API server",
     "otel": "OpenTelemetry tracing",
     "postgres": "PostgreSQL",
@@ -30,7 +30,7 @@ EXTRAS = {
     "celery": "A dead-letter queue for Celery",
     "sentry": "Error reporting to Sentry",
     "sqs": "Amazon SQS",
-    "tasks": "[Tasks](tasks.md) with typed arguments",
+    "tasks": "[Tasks](../jobs/tasks.md) with typed arguments",
 }
 
 AUDIT_DETAILS = {

@@ -95,7 +95,7 @@ def test_a_destination_is_registered_and_changed(load: Load) -> None:
 
 @pytest.mark.slow
 def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
-    page = load("fastapi")
+    page = load("start/fastapi")
     with TestClient(page.api) as client:
         for _ in range(2):
             assert client.post("/customers", json={"email": "ada@example.org"}).status_code == 201

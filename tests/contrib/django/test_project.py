@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 from pathlib import Path
 
@@ -135,7 +136,7 @@ def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
 def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
     (tmp_path / "shop/tasks.py").unlink()
-    for code in examples("django"):  # each starts with a comment that names its file
+    for code in examples("start/django"):  # each starts with a comment that names its file
         with (tmp_path / code.split()[1]).open("w" if "tests.py" in code else "a") as file:
             file.write(code)
     settings = tmp_path / "shop/settings.py"
@@ -144,7 +145,15 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     project.test("shop")
     project.manage("migrate")
     project.shell("from shop.customers import sign_up; sign_up('customer@example.org')")
-    assert "mail to customer@example.org" in project.manage("redrive", "worker", "--burst")
+    tasks = tmp_path / "shop/tasks.py"
+    working_code = tasks.read_text()
+    tasks.write_text(working_code.replace("customer.email", "customer.misspelled"))
+    project.manage("redrive", "worker", "--burst")
+    tasks.write_text(working_code)
+    find, recover = (shlex.split(line)[3:] for line in examples("start/django", "console")[1].splitlines())
+    assert "AttributeError" in project.manage(*find)
+    project.manage(*recover)
+    assert "mail to customer@example.org" in project.manage("redrive", "worker", "--until-idle")
 
 
 @pytest.mark.full

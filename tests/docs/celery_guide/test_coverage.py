@@ -12,7 +12,7 @@ from tests.support.pages import ROOT
 
 @pytest.mark.promise("celery-guide")
 def test_every_row_of_the_celery_guide_has_a_test():
-    cells = re.findall(r"^\| *(.+?) *\|", (ROOT / "docs/celery.md").read_text("utf-8"), re.MULTILINE)
+    cells = re.findall(r"^\| *(.+?) *\|", (ROOT / "docs/start/celery.md").read_text("utf-8"), re.MULTILINE)
     rows = [cell for cell in cells if cell not in ("Celery", "---")]
     tested = {
         cell
