@@ -1,4 +1,4 @@
-"""The console beside a Django application, with the asgi.py that docs/console.md has."""
+"""The console beside a Django application, with the asgi.py that docs/operate/access.md has."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.console_forms import form, link
 from tests.support.console_rig import SAME_ORIGIN, ConsoleRig, console_rig
 from tests.support.services import python
 
-PAGE = Path(__file__).parents[2] / "docs" / "console.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operate/access.md"
 PROJECT = (
     ("shop/__init__.py", ""),
     (

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 from tests.support.cli_rig import ok, run
+from tests.support.pages import section
 
-MANUAL = Path(__file__).parents[2] / "docs" / "simulation.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "operate/tuning.md"
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +33,8 @@ def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     assert ok("simulate", "outage", "--fleet", "warm").out in manual
     Path("mine.toml").write_text(manual.split("```toml")[1].split("```")[0])
     fields = ok("simulate", "mine.toml", "-o", "json").json["results"][0]
-    assert [field for field in fields if f"`{field}`" not in manual] == []
+    reference = section("reference/operations.md", "Simulation results")
+    assert [field for field in fields if f"`{field}`" not in reference] == []
 
 
 @pytest.mark.full
