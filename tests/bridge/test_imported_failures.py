@@ -395,7 +395,7 @@ def test_replay_cannot_resume_ahead_of_a_fifo_message_that_failed_again(rig: Fai
     assert rig.app.plans.show(replay).state == "halted"
     with pytest.raises(Conflict) as refusal:
         rig.app.releases.resume(replay, reason="fixed", attended=True)
-    assert f"redrive replay end {replay}" in refusal.value.hint
+    assert f"redrive cancel {replay}" in refusal.value.hint
     rig.app.releases.end(replay, reason="fixed")
     assert [int(decode(lease.payload).body) for lease in rig.publish(rig.start(canary=0))] == list(range(5))
 

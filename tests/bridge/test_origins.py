@@ -90,7 +90,7 @@ def test_messages_in_a_shared_error_queue_are_replayed_to_the_source_queue_in_th
     for queue in (billing, shipping):
         assert bodies(rabbit, queue) == [f"{number} {queue}" for number in (1, 2, 3)]
     republish(rabbit, rabbit.dead, "later", spring("", shipping))
-    assert "redrive replay --destination shipping" in ok("dead", "import", "billing").err
+    assert "redrive recover --destination shipping --allow-in-doubt" in ok("dead", "import", "billing").err
 
 
 @pytest.mark.full

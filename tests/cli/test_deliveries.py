@@ -261,7 +261,7 @@ def test_timeline_explains_finished_deliveries(folder: Path, local_receiver: Rec
 
     stamp = r"at 20\d\d-\d\d-\d\d \d\d:\d\d:\d\dZ \((now|\d+ s ago)\)"
     exhausted = "dead: attempts_exhausted after 3"
-    replay_hint = r"no automatic retries.*: redrive replay dlv_\w+"
+    replay_hint = r"no automatic retries.*: redrive recover dlv_\w+"
     webhook_note = "no attempt can have taken effect"
     job_note = "no attempt can have taken effect, .*handler work"
     for delivery, pattern in (
@@ -311,7 +311,7 @@ def test_timeline_explains_waiting_deliveries(folder: Path, local_receiver: Rece
     assert mentions(explanation(due), "no worker", "redrive up")
     assert mentions(explanation(held), "held:", "not attempted", at_start=True)
     assert mentions(explanation(held), "orders", "disabled")
-    assert "redrive destination enable orders" in explanation(held)
+    assert "redrive resume --destination orders" in explanation(held)
 
 
 @pytest.mark.promise("cancel-leased-delivered-wins")

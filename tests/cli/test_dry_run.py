@@ -173,14 +173,14 @@ def check_deliveries(cli: Operator) -> None:
     job = cli(f"{enqueue} k")["delivery"]
     cli(f"{enqueue} merged --if-pending keep")
     cli.fails(f"{enqueue} k".replace(" 1 ", " 2 "))
-    cli(f"delivery hold {job} --reason look")
-    cli.fails(f"delivery hold {job} --reason look")
-    cli(f"delivery release {job} --reason fine")
-    cli(f"delivery cancel {job} --reason no", yes=True)
-    cli.fails(f"delivery cancel {job} --reason no", yes=True)
-    cli("delivery cancel --handler other --reason no", yes=True)
+    cli(f"pause {job} --reason look")
+    cli.fails(f"pause {job} --reason look")
+    cli(f"resume {job} --reason fine")
+    cli(f"cancel {job} --reason no", yes=True)
+    cli.fails(f"cancel {job} --reason no", yes=True)
+    cli("cancel --handler other --reason no", yes=True)
     cli.work()
-    cli("delivery resend --destination hooks --since 1h --reason lost --wait 0s", yes=True, code=8)
+    cli("resend --destination hooks --since 1h --reason lost --wait 0s", yes=True, code=8)
     cli.work()
     cli.app.enqueue("unhandled", key=1, allow_unknown=True, policy=Policy())
     cli.hooks.answers["/hooks"] = 503
@@ -197,9 +197,9 @@ def check_replays(cli: Operator) -> None:
     dead = [cli.app.publish("order.paid", {}, event_id=f"dead-{number}").deliveries[0] for number in range(5)]
     cli.work()
     cli("dead export --file dead.jsonl")
-    cli(f"dead correct {dead[0]} [] --reason typo")
+    cli(f"correct {dead[0]} [] --reason typo")
     cli(f"dead approve-discard {dead[1]} --reason agreed", yes=True)
-    cli(f"dead discard {dead[1]} --reason old", yes=True)
+    cli(f"cancel {dead[1]} --reason old", yes=True)
     cli("replay rules --approve-over 0 --reason careful")
     cli(f"replay reject {cli(f'replay plan {dead[2]} --reason fixed')['id']} --reason no")
     plan = cli(f"replay plan {dead[2]} {dead[3]} --reason fixed")["id"]

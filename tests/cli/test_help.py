@@ -21,7 +21,7 @@ def test_help_groups_every_command_by_task() -> None:
     text = CliRunner().invoke(app, ["--help"], env={"COLUMNS": "200", "TERM": "dumb"}).stdout
     panels = [[name for name in SUMMARIES if f"│ {name} " in panel] for panel in text.split("╭")]
     assert [name for panel in panels for name in panel] == list(SUMMARIES)
-    assert any({"dead", "replay"} <= set(panel) for panel in panels)
+    assert any({"dead", "failures"} <= set(panel) for panel in panels)
 
 
 def test_every_command_option_and_argument_has_help() -> None:
@@ -46,7 +46,7 @@ def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
     ("path", "required", "flag", "alias"),
     [
         ("redrive replay", "", "--doubts-settled", "--allow-in-doubt"),
-        ("redrive dead correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-in-doubt"),
+        ("redrive correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-in-doubt"),
         ("redrive pause", "--reason x", "--as-is", "--literal-name"),
         ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],

@@ -128,7 +128,7 @@ def explanation(desk: LedgerHarness, seq: int) -> str:
     assert view.disposition == "dead"
     text = explain(ExplanationInput(view, attempts, entries, {"dst_1": "orders"}, desk.now))
     assert text.count(" | ") == 1
-    assert f"redrive replay {view.id}" in text or f"redrive dead discard {view.id} --resolved applied" in text
+    assert f"redrive recover {view.id}" in text or f"redrive cancel {view.id} --resolved applied" in text
     return text
 
 
@@ -167,7 +167,7 @@ def test_timeline_advises_against_resending_a_dead_letter_that_succeeded_after_i
     ledger_driver.reap()
     assert mentions(explanation(ledger_driver, seq), "attempt 3 may", "receiver", "webhook-id")
     ledger_driver.end(lease, OK)
-    confirmed = r"dead discard .*; the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again"
+    confirmed = r"cancel .*; the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again"
     assert re.search(confirmed, explanation(ledger_driver, seq))
 
 

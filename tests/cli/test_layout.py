@@ -30,8 +30,10 @@ def find(path: str) -> tuple[Any, bool]:
     return command, is_visible
 
 
-def test_help_lists_about_25_commands() -> None:
-    assert sum(not command.hidden for command in ROOT_COMMAND.commands.values()) <= 26
+def test_help_lists_the_six_verbs_first_and_few_other_commands() -> None:
+    names = re.findall(r"^│ ([a-z]+) ", invoke("--help").stdout, re.MULTILINE)
+    assert names[:6] == ["recover", "resend", "correct", "pause", "resume", "cancel"]
+    assert len(names[6:]) <= 23
 
 
 def test_released_name_is_a_hidden_alias_of_the_current_command() -> None:

@@ -219,6 +219,9 @@ def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     still_dead = next(
         delivery_id for delivery_id in dead if remote.app.operations.show(delivery_id).disposition == "dead"
     )
+    assert remote("recover", still_dead, "-o", "json").json["replay"]["selected"] == 1
+    remote("correct", still_dead, "{}", "--dry-run")
+    remote("cancel", still_dead, "--reason", "too old", "--dry-run")
     remote("dead", "correct", still_dead, '{"n": 2}', "--reason", "a typo")
     remote("dead", "discard", "--destination", "strict", "--reason", "too old", "--yes")
 

@@ -231,7 +231,7 @@ def test_abandoned_replay_plan_is_reported(where: Path | str) -> None:
         unapproved_plan = Plans(harness.ledger).create(Selection(), reason="mended", start=True)
         Releases(harness.ledger).halt(unapproved_plan.id, reason="wrong secret")
         harness.pass_time(2 * HOUR)
-        assert stuck_plan_findings() == [("halted", f"redrive replay resume {unapproved_plan.id} --reason ...")]
+        assert stuck_plan_findings() == [("halted", f"redrive resume {unapproved_plan.id} --reason ...")]
         Releases(harness.ledger).end(unapproved_plan.id, reason="planned anew")
         plans.create(
             Selection(DeadLetterFilter(destination="job", generation=0, ambiguous=False)), reason="x", actor="ann"

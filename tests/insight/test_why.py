@@ -253,7 +253,7 @@ def test_a_disabled_destination_is_named_with_its_reason(harness: LedgerHarness)
     delivery = enqueue_one(harness, destination="dst_1", handler="webhook", hold=HoldReason.DESTINATION_DISABLED)
     explanation = why(harness, delivery)
     assert explanation.code == "disabled"
-    assert mentions(explanation.text, "orders", "08:00:00.0Z (now)", "410 Gone", "redrive destination enable orders")
+    assert mentions(explanation.text, "orders", "08:00:00.0Z (now)", "410 Gone", "redrive resume --destination orders")
     assert mentions(why(harness, "orders").text, "1 held", "disabled", "destination orders")
 
 

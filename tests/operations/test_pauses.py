@@ -647,7 +647,7 @@ def test_manually_held_delivery_to_a_disabled_destination_runs_only_once_release
     assert verify(harness.ledger).ok
     with pytest.raises(Conflict, match="its destination is disabled") as raised:
         harness.pausing.release(harness.name(other_seq), reason="x")
-    assert str(raised.value.hint).endswith(": redrive destination enable d1 --tenant acme")
+    assert str(raised.value.hint).endswith(": redrive resume --destination d1 --tenant acme --reason fixed")
     disable(harness, "d1", True)
     assert (harness.state(held)["hold"], harness.state(other_seq)["hold"]) == (HoldReason.OPERATOR, HoldReason.NONE)
     disable(harness, "d1", False)

@@ -32,7 +32,7 @@ def test_cli_retry_previews_the_deliveries_and_requires_confirmation(testbed: Co
     ids = testbed.publish(3)
     testbed.work(BUSY)
     hint = ok("replay", "--destination", "crm")
-    assert "redrive delivery retry --destination crm" in hint.out + hint.err
+    assert "redrive recover --destination crm" in hint.out + hint.err
     assert re.search(r"is due (now|in \d|\d)", ok("retry", ids[0]).out)
     assert ok("retry", "--destination", "crm", "-o", "json").json["count"] == 3
     assert run("retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"

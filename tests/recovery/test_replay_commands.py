@@ -215,7 +215,7 @@ def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
 def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     first, second, *_ = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
     assert "--reason" in run("dead", "discard", first).err
-    assert "redrive dead discard dlv_..." in run("dead", "discard", "--reason", "test data").err
+    assert "redrive cancel --dead dlv_..." in run("dead", "discard", "--reason", "test data").err
     assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
     assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
@@ -223,7 +223,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
         late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None)
         app.ledger.transact_sync(lambda tx, now: tx.run(sql("transition_insert"), late))
     stderr = " ".join(ok("replay", *ACCOUNTING).err.split())
-    assert f"close them: redrive dead discard {second} --resolved applied --reason" in stderr
+    assert f"close them: redrive cancel {second} --resolved applied --reason" in stderr
     confirmed = ("--resolved", "applied", "--reason", "they have all of them", "--yes")
     assert "11 dead letters as already applied" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
     assert ok("dead", "count", "-o", "json").json["total"] == 0
@@ -285,11 +285,11 @@ def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: 
         rig.app.releases.halt(plan, reason="wrong secret")
         env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
         watch = ("release", "watch", plan, "--wait", "0s")
-        assert f"redrive replay resume {plan}" in run(*watch, env=env).err
+        assert f"redrive resume {plan}" in run(*watch, env=env).err
         rig.desk.pass_time(2 * HOUR)
         rig.publish()
         stderr = run(*watch, env=env).err
-        assert ("release resume" in stderr, f"redrive replay end {plan}" in stderr) == (False, True)
+        assert ("redrive resume" in stderr, f"redrive cancel {plan}" in stderr) == (False, True)
 
 
 @pytest.mark.slow

@@ -468,7 +468,7 @@ def test_expired_approval_prevents_resuming_a_halted_replay(harness: LedgerHarne
     harness.pass_time(1)
     with pytest.raises(Conflict, match="ben's approval expired at 2027-01-15 10:") as raised:
         releases.resume(view.id, reason="weeks later")
-    assert f"redrive replay end {view.id} --reason ..." in str(raised.value.hint)
+    assert f"redrive cancel {view.id} --reason ..." in str(raised.value.hint)
 
 
 def reserved_by_halted_replays(harness: LedgerHarness, now: int) -> list[Any]:

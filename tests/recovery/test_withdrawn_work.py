@@ -185,4 +185,4 @@ def test_skipped_member_frees_its_sequence_or_is_named_for_discarding(rig, on_de
     batch.cancel(**WHY)
     assert rig.drain() == ([1] if on_dead == "continue" else [])
     if on_dead == "block":
-        assert rig.app.insight.health().blockers[0].command.startswith("redrive dead discard ")
+        assert rig.app.insight.health().blockers[0].command.startswith("redrive cancel ")

@@ -9,7 +9,7 @@ from typing import Any
 
 import typer
 
-from redrive.cli.command_index import MOVED
+from redrive.cli.command_index import ALIASES, MOVED
 from redrive.cli.main import app
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
@@ -29,7 +29,7 @@ def all_commands() -> frozenset[str]:
                 yield prefix + name
 
     names = walk(typer.main.get_command(app), "")
-    return frozenset(name for name in names if not name.startswith(tuple(MOVED.values())))
+    return frozenset(name for name in names if not name.startswith((*MOVED.values(), *ALIASES.values())))
 
 
 def walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:

@@ -168,7 +168,9 @@ def cases(world, tenant):
         "dead_letters.export": calls_with("filters", None, *dead_filters),
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.preview": calls_with("selection", *selections),
-        "recoveries.preview": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True),
+        "recoveries.preview": calls_with(
+            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True
+        ),
         "bulk.preview_retry": calls_with("deliveries", *unfinished),
         "bulk.preview_cancel": calls_with("deliveries", *unfinished),
         "schedules.list": whole_ledger,
@@ -210,7 +212,9 @@ def cases(world, tenant):
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),
-        "recoveries.start": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True, **REASON),
+        "recoveries.start": calls_with(
+            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True, **REASON
+        ),
         "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
         "batches.cancel": calls_with("batch_id", tenant.batch, **REASON),

@@ -42,6 +42,6 @@ def show_batch(session: CliSession, batch_id: str) -> int:
         fields += [("dead member", f"{member.delivery} ({member.handler})") for member in dead_members]
         if can_recover:
             ids = " ".join(member.delivery for member in dead_members)
-            fields.append(("to replay", f"redrive replay {ids} --include-retryable --reason REASON"))
+            fields.append(("to recover", f"redrive recover {ids} --include-retryable --reason REASON"))
     session.out.print_fields(fields)
     return 0

@@ -32,12 +32,14 @@ if TYPE_CHECKING:
 EXIT_INTERRUPTED: Final = 130
 _GLOBAL_PANEL: Final = "Global options"
 _SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
+_FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
 
 
 def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> Any:
     """Return the annotation from which Typer builds a setting's option."""
     option = typer.Option(
         f"{flag}/--no-{flag[2:]}" if cli_type is bool else flag,
+        *_FLAG_ALIASES.get(flag, ()),
         help=text,
         metavar=metavar or None,
         rich_help_panel=_SETTINGS_PANEL,

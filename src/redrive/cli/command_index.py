@@ -21,6 +21,14 @@ class CommandEntry(NamedTuple):
 
 
 SECTIONS: Final = {
+    "Act on deliveries": {
+        "recover": CommandEntry("recover", "Send failed deliveries again after a fix."),
+        "resend": CommandEntry("resend", "Send delivered events again, or backfill a new destination."),
+        "correct": CommandEntry("dead_resolve", "Resubmit a dead letter with a corrected payload."),
+        "pause": CommandEntry("pause", "Pause a handler, destination, tenant, delivery or replay, or everything."),
+        "resume": CommandEntry("pause", "Resume paused deliveries, a disabled destination or a halted replay."),
+        "cancel": CommandEntry("cancel", "Cancel deliveries, dead letters or a replay permanently."),
+    },
     "Set up and run": {
         "init": CommandEntry("setup", "Create the ledger, the database that stores deliveries."),
         "up": CommandEntry("worker", "Run a worker and the web console in one process."),
@@ -43,23 +51,14 @@ SECTIONS: Final = {
         "failures": CommandEntry("failures", "List current failures by handler, destination or tenant, and by cause."),
         "show": CommandEntry("show", "Show a delivery, event, batch, replay, destination or sweep, with its history."),
         "why": CommandEntry("why", "Explain why deliveries are not running."),
-        "delivery": CommandEntry("delivery", "List, retry, resend, hold or cancel deliveries."),
+        "delivery": CommandEntry("delivery", "List deliveries, or skip their backoff."),
+        "dead": CommandEntry("dead_import", "List, import or export dead letters (failed deliveries)."),
         "doctor": CommandEntry("doctor", "Find endless retry loops and suggest fixes."),
     },
-    "Recover from failures": {
-        "recover": CommandEntry("recover", "Retry waiting deliveries and replay dead letters after a fix."),
-        "dead": CommandEntry(
-            "dead_import", "List, import, export, discard or correct dead letters (failed deliveries)."
-        ),
-        "replay": CommandEntry("replay", "Send dead letters again at a controlled rate."),
-    },
-    "Control traffic": {
-        "pause": CommandEntry("pause", "Pause all deliveries, or those of one scope."),
-        "resume": CommandEntry("pause", "Resume paused deliveries."),
+    "Administer": {
         "limit": CommandEntry("limit", "Manage rate, concurrency and queue depth limits."),
         "policy": CommandEntry(None, "Tune retry policies from history, or compare them in a simulation."),
-    },
-    "Administer": {
+        "replay": CommandEntry("replay", "Approve or inspect replays, or run one with advanced options."),
         "sweep": CommandEntry("sweep", "Delete expired rows from your tables, and review the results."),
         "ledger": CommandEntry(
             "ledger", "Migrate, verify, back up, purge, move or audit the ledger, or erase a tenant."
@@ -85,7 +84,6 @@ MOVED: Final = {
     "release end": "replay end",
     "plan rules": "replay rules",
     "retry": "delivery retry",
-    "resend": "delivery resend",
     "retention suggest": "sweep suggest",
     "retention check": "sweep check",
     "retention install": "sweep install",
@@ -107,14 +105,23 @@ MOVED: Final = {
 }
 """The current name of each command or group that has moved, by registered name. Both names run the same function."""
 
-FOLDED: Final = dict.fromkeys(
-    ("timeline", "delivery timeline", "delivery show", "dead show", "plan show", "destination show", "sweep show"),
-    "show",
-)
+FOLDED: Final = {
+    **dict.fromkeys(("timeline", "delivery timeline", "delivery show", "dead show", "plan show"), "show"),
+    **dict.fromkeys(("destination show", "sweep show"), "show"),
+    "delivery resend": "resend",
+    "dead correct": "correct",
+    "delivery hold": "pause",
+    "delivery release": "resume",
+    "delivery cancel": "cancel",
+    "dead discard": "cancel",
+}
 """The hidden commands that keep their own output, and the command that covers each of them."""
 
+ALIASES: Final = {"resend": "delivery resend"}
+"""The released second name of each command that is visible under its registered name."""
+
 _HIDDEN_MODULES: Final = {
-    **{name: name for name in ("plan", "release", "retry", "resend", "retention", "verify", "backup", "purge")},
+    **{name: name for name in ("plan", "release", "retry", "retention", "verify", "backup", "purge")},
     **{name: name for name in ("audit", "rehearse", "schema", "envelope", "metrics", "tune", "simulate", "timeline")},
     "migrate": "setup",
     "version": "setup",

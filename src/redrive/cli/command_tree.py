@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from redrive.cli.command import OPTIONS_WITH_VALUE, CliGroup
-from redrive.cli.command_index import FOLDED, MOVED, SUMMARIES
+from redrive.cli.command_index import ALIASES, FOLDED, MOVED, SUMMARIES
 from redrive.cli.filter_help import only_common_filters
 
 
@@ -99,7 +99,7 @@ def arrange(name: str, command: Any, find_registered: Callable[[str], Any]) -> A
         command: The command registered under that name, or None for a group that only has moved commands.
         find_registered: Function that returns the command registered under a name such as ``plan list``.
     """
-    moved = {new.partition(" ")[2]: old for old, new in MOVED.items() if new.startswith(f"{name} ")}
+    moved = {new.partition(" ")[2]: old for old, new in (MOVED | ALIASES).items() if new.startswith(f"{name} ")}
     if command is None:
         command = CliGroup(name=name, help=SUMMARIES[name], no_args_is_help=True, rich_markup_mode="rich")
     elif moved and not hasattr(command, "commands"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Final, TypeVar
 
 import typer
@@ -82,16 +82,20 @@ def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead:
     return resolved_gate, is_known
 
 
+def resolve_gates(session: CliSession, options: Mapping[str, Any]) -> Sequence[Gate]:
+    """Return the limit scopes that the options can mean: a webhook destination precedes a job destination."""
+    gate = _gate_from_options(options)
+    return session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"]).gates
+
+
 def apply_to_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result.
 
     If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may
     have been paused or limited before the registration. If both fail, raise the first error.
     """
-    gate = _gate_from_options(options)
-    resolution = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
     not_found_errors: list[NotFound] = []
-    for candidate in resolution.gates:
+    for candidate in resolve_gates(session, options):
         try:
             result = act(candidate)
         except NotFound as exc:

@@ -30,8 +30,8 @@ def warn_of_pending_replays(session: CliSession, filters: DeliveryFilter) -> Non
             param.option(param.encode(values[param.field])) for param in PARAMETERS if param.field in values
         )
         remedy = (
-            f"to withdraw all matching dead letters: redrive dead discard {options} --reason ..."
+            f"to withdraw all matching dead letters: redrive cancel --dead {options} --reason ..."
             if options
-            else "to find the replay and end it, see: redrive replay list"
+            else "to find the replay and cancel it, see: redrive replay list"
         )
         session.out.warn(f"a replay will still run {plural(count, 'matching dead letter')}; {remedy}")

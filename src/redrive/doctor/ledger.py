@@ -235,7 +235,9 @@ def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
         reason = f"halted since {clock(since)}: {view.decided_why}"
-        return reason, f"redrive replay resume {view.id} --reason ..."
+        if command := view.recover_failed_command:
+            reason += f"; resuming skips the deliveries that failed again, so recover those first ({command})"
+        return reason, f"redrive resume {view.id} --reason ..."
     # Dividing nanoseconds by 500 gives twice the expected duration, in microseconds.
     if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
         reason = f"releasing since {clock(since)}, more than twice as long as expected at its rate"

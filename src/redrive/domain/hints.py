@@ -23,8 +23,8 @@ CONNECTION_OPTIONS: Final = {
 """The options that select a ledger, with a placeholder for each value."""
 
 _COMMAND_NAMES: Final = (
-    "check|config|dead|delivery|destination|doctor|enqueue|failures|init|ledger|limit|pause|policy|publish|queue|"
-    "recover|replay|resume|schedule|show|status|sweep|token|up|why|worker"
+    "cancel|check|config|correct|dead|delivery|destination|doctor|enqueue|failures|init|ledger|limit|pause|policy|"
+    "publish|queue|recover|replay|resend|resume|schedule|show|status|sweep|token|up|why|worker"
 )
 _QUOTED: Final = r"""(?:'[^'\n]*'|"[^"\n]*")++"""
 _QUOTATION_OR_COMMAND: Final = re.compile(

@@ -277,7 +277,7 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
     command = None
     if view.hold == "operator":
         steps.append("release the hold to send it")
-        command = f"redrive delivery release {view.id} --reason checked"
+        command = f"redrive resume {view.id} --reason checked"
     return Explanation(
         main_reason.code, main_reason.since_at, summary, state, "; ".join(steps), _describe_effect(details), command
     )
@@ -347,13 +347,13 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
     if discarded and (closing_entry := details.latest(CONFIRMED, "discarded", "corrected")):
         return f"it cannot be replayed: {closing_entry.text}", None
     if view.effect == EffectVerdict.APPLIED:
-        return "close the dead letter", f"redrive dead discard {view.id} --resolved applied"
+        return "close the dead letter", f"redrive cancel {view.id} --resolved applied --reason ..."
     if last_entry.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
         return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
     settled_flag = " --allow-in-doubt" if details.latest(IMPORTED) else ""
     first_step = "check the outcome" if settled_flag else "fix the cause"
     option = settled_flag or (" --include-retryable" if view.ambiguity == Ambiguity.EXCEPTION else "")
-    return f"no automatic retries remain; {first_step}, then replay it", f"redrive replay {view.id}{option}"
+    return f"no automatic retries remain; {first_step}, then recover it", f"redrive recover {view.id}{option}"
 
 
 def _explain_delivered(details: ExplanationInput) -> Explanation:

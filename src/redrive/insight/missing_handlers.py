@@ -49,7 +49,7 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
         restore = f'{suggestion} if it was renamed, register the old name too, with @app.task(name="{name}")'.strip()
         if name in pending:
             counts = f"{backlog.waiting} waiting" + (f" and {backlog.held} held" if backlog.held.count else "")
-            cancel = f"redrive delivery cancel --handler {name} --reason TEXT"
+            cancel = f"redrive cancel --handler {name} --reason TEXT"
             yield warning(
                 "handlers", f"{name}: {counts}, but {problem}", f"{restore}; if it was removed, run: {cancel}"
             )

@@ -233,7 +233,7 @@ class Pausing:
                 raise Conflict(
                     f"delivery {delivery_id} is held because its destination is disabled",
                     param="id",
-                    hint=f"enable the destination to remove the hold: redrive destination enable {cli_args}",
+                    hint=f"resume the destination: redrive resume --destination {cli_args} --reason fixed",
                 )
             if row.hold != HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")

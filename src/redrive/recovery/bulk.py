@@ -131,7 +131,7 @@ def retry_rate(rules: RecoveryRules, requested_rate: Rate | str | None, actor: s
 
 def run_retry(
     ledger: Ledger,
-    filters: DeliveryFilter,
+    filters: Deliveries,
     actor: str,
     rate: Rate,
     selected_at: int,

@@ -10,11 +10,11 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.ledger.records import Record
 
 _SKIP_REASONS: Final = {
-    "dead": "dead-lettered; to send them again, use redrive replay",
+    "dead": "dead-lettered; to send them again, use redrive recover; to drop them, cancel them as dead letters",
     "finished": "already finished",
     "running": "running now",
     "cancelling": "cancellation already requested",
-    "held": "held by an operator or a disabled destination; release the hold or enable the destination first",
+    "held": "held by an operator or a disabled destination; resume the delivery or the destination first",
     "paused": "paused; resume first",
     "retry_after": "the receiver or handler requested a delay (Retry-After) that has not ended",
     "scheduled": "scheduled for a later first attempt",

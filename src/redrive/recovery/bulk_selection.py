@@ -80,7 +80,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
         raise InvalidInput(
             "only unfinished deliveries can be retried or cancelled",
             param="state",
-            hint="for dead letters, use redrive recover, redrive replay or redrive dead discard",
+            hint="for dead letters, pass --dead to cancel them, or use redrive recover",
         )
     return (
         replace(deliveries, destination=NO_DESTINATION)

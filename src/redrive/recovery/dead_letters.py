@@ -252,11 +252,11 @@ class DeadLetters:
                 raise Conflict(
                     f"delivery {view.id} was withdrawn ({withdrawal.replace('_', ' ')}), and cannot be corrected",
                     param="id",
-                    hint=f"close it: redrive dead discard {view.id} --reason ...",
+                    hint=f"close it: redrive cancel {view.id} --reason ...",
                 )
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
-                close_hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
+                close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
@@ -312,7 +312,7 @@ class DeadLetters:
                 raise Conflict(
                     f"the task of {view.id} was already replayed through another delivery",
                     param="id",
-                    hint=f"close it: redrive dead discard {view.id} --reason duplicate",
+                    hint=f"close it: redrive cancel {view.id} --reason duplicate",
                 )
             return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))

@@ -58,7 +58,7 @@ def enqueue_corrected_message(
         raise Conflict(
             f"{original.id} is part of a BullMQ flow, and a corrected copy would run outside that flow",
             param="id",
-            hint=f"change the job with BullMQ's job.updateData, then run: redrive replay {original.id}",
+            hint=f"change the job with job.updateData, then run: redrive recover {original.id} --allow-in-doubt",
         )
     # Lock first, so that a concurrent step of a replay has committed its copy before the check.
     redrives.lock_dead_letters(tx, [original.open_dead_letter or 0])

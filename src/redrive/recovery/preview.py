@@ -522,7 +522,8 @@ class PreviewBuilder:
             options.append("--allow-in-doubt")
         if selection.to is not None:
             options.append(f"--to {shlex.quote(selection.to)}")
-        return f"redrive replay {' '.join(options)} --generations {self.generations_needed} --reason fixed"
+        command = "redrive recover" if selection.to is None else "redrive replay"
+        return f"{command} {' '.join(options)} --generations {self.generations_needed} --reason fixed"
 
     def _add_dead_letter(self, seq: int, dead_letter: DeadLetterView, replay_count: int, *, elsewhere: bool) -> None:
         """Count one dead letter as eligible or excluded."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -18,6 +18,7 @@ from typing import Any, Final
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor, role_of, tenants_of
 from redrive.domain.gates import Breaker, GateKind, Rate
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
@@ -34,7 +35,7 @@ from redrive.recovery import bulk
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.blocks import NOTHING_LIFTED, PAUSED, LiftedBlocks, RecoveryBlock, find_blocks
 from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import batches, describe, to_waiting_filter
+from redrive.recovery.bulk_selection import Deliveries, batches, describe, to_waiting_filter
 from redrive.recovery.plans import Pacing, Plans, check_plan
 from redrive.recovery.preview import (
     PlanPreview,
@@ -81,7 +82,7 @@ class Recoveries:
         """Report the effect of :meth:`start` with the same arguments, without changing anything.
 
         Args:
-            selection: Filters that select both the waiting deliveries and the dead letters.
+            selection: Filters or delivery IDs that select both the waiting deliveries and the dead letters.
             rate: See :meth:`start`.
             resume: See :meth:`start`.
             attended: See :meth:`start`.
@@ -89,7 +90,7 @@ class Recoveries:
             actor: User whose permissions apply.
 
         Raises:
-            InvalidInput: The selection has no filter, or lists delivery IDs.
+            InvalidInput: The selection has neither filters nor delivery IDs, or both.
             Forbidden: The rate exceeds the replay rate limit of the actor's role.
             NotFound: A name in the filters is unknown.
         """
@@ -97,9 +98,7 @@ class Recoveries:
         selected_at = self._selection_time(selected_at)
         self._wait_for_commits(selection, selected_at, actor)
         preview = self._preview_replay(selection, selected_at, resume, actor)
-        retry = bulk.run_retry(
-            self._ledger, to_waiting_filter(selection.filter), actor, pacing.rate, selected_at, lifted=_lifted(preview)
-        )
+        retry = self._retry(selection, preview, pacing, actor)
         refusal = None
         try:
             self._check_replay(selection, preview.replay, pacing, attended, actor)
@@ -126,7 +125,7 @@ class Recoveries:
         runs before the first change. If the call is interrupted, recover the same selection again to finish it.
 
         Args:
-            selection: Filters that select both the waiting deliveries and the dead letters.
+            selection: Filters or delivery IDs that select both the waiting deliveries and the dead letters.
             reason: Description of the fix, for the audit log.
             rate: Rate of the retries, and of the replay. Defaults to ``10/s``, or the actor's maximum if lower.
             resume: Also resume the handler, tenant and destination that the filters name, and enable the destination.
@@ -164,11 +163,16 @@ class Recoveries:
         check_label(actor, "actor")
         refuse_target(selection)
         filters = selection.filter
-        if filters.deliveries is not None or all(getattr(filters, name) is None for name in SELECTION_FIELDS):
+        filter_names = {name for name in SELECTION_FIELDS if getattr(filters, name) is not None}
+        if filters.deliveries is not None:
+            if filter_names - {"tenant"} or filters.event_types is not None:
+                raise InvalidInput("delivery IDs cannot be combined with filters other than tenant", param="selection")
+            selection = replace(selection, deliveries=tuple(filters.deliveries))
+        elif not filter_names:
             raise InvalidInput(
-                "a recovery needs at least one filter, such as handler, destination or tenant",
+                "a recovery needs IDs or at least one filter, such as handler, destination or tenant",
                 param="selection",
-                hint="to select by delivery ID, use retry or replay",
+                hint="to see the current failures, run: redrive failures",
             )
         return self._ledger.read_sync(lambda tx: restrict_selection(tx, selection, actor))
 
@@ -188,9 +192,12 @@ class Recoveries:
     def _preview_replay(self, selection: Selection, selected_at: int, resume: bool, actor: str) -> RecoveryPreview:
         """Preview the parts that the digest covers. Waiting deliveries are omitted, because they change constantly."""
         now = self._ledger.estimate()
-        blocks = self._ledger.read_sync(lambda tx: tuple(find_blocks(tx, now, selection.filter, actor)))
+        blocks: tuple[RecoveryBlock, ...] = ()
+        if not selection.deliveries:  # IDs name no scope to resume
+            blocks = self._ledger.read_sync(lambda tx: tuple(find_blocks(tx, now, selection.filter, actor)))
         lifted = LiftedBlocks.of(blocks) if resume else NOTHING_LIFTED
         replay = build_preview(self._ledger, _dead_between(selection, None, selected_at + 1), actor, lifted=lifted)
+        replay = replace(replay, left_out=_without(replay.left_out, ExclusionReason.UNDER_WAY))  # these are retried
         if not replay.groups and not self._has_waiting(selection, selected_at, actor):
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
             blocks = ()  # a mistyped filter must not resume anything
@@ -206,7 +213,7 @@ class Recoveries:
         )
 
     def _has_waiting(self, selection: Selection, selected_at: int, actor: str) -> bool:
-        return any(batches(self._ledger, to_waiting_filter(selection.filter), actor, selected_at))
+        return any(batches(self._ledger, _retry_selection(selection), actor, selected_at))
 
     def _check_replay(
         self, selection: Selection, replay: PlanPreview, pacing: Pacing, attended: bool, actor: str
@@ -239,9 +246,7 @@ class Recoveries:
             if replay.awaits_approval:  # the next steps let newer deliveries start
                 reservations.settle(self._ledger, replay.id, before_start=True)
         self._lift(blocks, reason, actor)
-        retry = bulk.run_retry(
-            self._ledger, to_waiting_filter(selection.filter), actor, pacing.rate, preview.selected_at, reason=reason
-        )
+        retry = self._retry(selection, preview, pacing, actor, reason)
         for destination in set(preview.breakers) - set(retry.breakers):
             self._ledger.transact_sync(partial(bulk.end_cooldown, destination=destination, actor=actor, reason=reason))
         return RecoveryReport(
@@ -254,6 +259,18 @@ class Recoveries:
             newly_dead=newly_dead,
         )
 
+    def _retry(
+        self, selection: Selection, preview: RecoveryPreview, pacing: Pacing, actor: str, reason: str | None = None
+    ) -> BulkReport:
+        """Retry the waiting deliveries, or only preview that if there is no ``reason``."""
+        deliveries, lifted = _retry_selection(selection), _lifted(preview) if reason is None else NOTHING_LIFTED
+        report = bulk.run_retry(
+            self._ledger, deliveries, actor, pacing.rate, preview.selected_at, reason=reason, lifted=lifted
+        )
+        if selection.deliveries:  # the replay accounts for the IDs of finished deliveries
+            return replace(report, skipped=_without(report.skipped, "dead", "finished"))
+        return report
+
     def _lift(self, blocks: Sequence[RecoveryBlock], reason: str, actor: str) -> None:
         for block in blocks:
             if block.state == PAUSED:
@@ -264,7 +281,7 @@ class Recoveries:
 
     def _record(self, selection: Selection, digest: str, result: RecoveryReport, reason: str, actor: str) -> None:
         """Write the audit entry that summarizes a recovery. Its steps have written their own entries."""
-        filters = describe(replace(to_waiting_filter(selection.filter), dispositions=None))
+        filters = describe(selection.deliveries or replace(to_waiting_filter(selection.filter), dispositions=None))
         details = {
             "selection": filters,
             "retried": result.retried,
@@ -298,6 +315,14 @@ class Recoveries:
         )
 
 
+def _retry_selection(selection: Selection) -> Deliveries:
+    return selection.deliveries or to_waiting_filter(selection.filter)
+
+
+def _without(counts: Mapping[str, int], *reasons: str) -> dict[str, int]:
+    return {reason: count for reason, count in counts.items() if reason not in reasons}
+
+
 def _lifted(preview: RecoveryPreview) -> LiftedBlocks:
     return LiftedBlocks.of(preview.blocks) if preview.resume else NOTHING_LIFTED
 
@@ -327,7 +352,7 @@ def _audit_target(selection: Selection, digest: str, actor: str) -> str:
     values = {param.field: getattr(selection.filter, param.field) for param in PARAMETERS if param.kind is not datetime}
     if values["lock"] is None and values["sequence"] is None:  # match the entries of 0.6.0, which lacks these filters
         del values["lock"], values["sequence"]
-    filters = list(values.values())
+    filters = [*values.values(), *(selection.deliveries or ())]
     user = (str(actor), sorted(tenants_of(actor) or ()), event_types_of(actor))
     return f"recovery {_hash(digest, filters, user)[:16]}"
 

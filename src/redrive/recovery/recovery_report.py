@@ -13,7 +13,7 @@ from redrive.recovery.blocks import RecoveryBlock
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.preview import PlanPreview
 
-_NEEDS_NO_ACTION: Final = (ExclusionReason.APPLIED, ExclusionReason.ELSEWHERE)
+_NEEDS_NO_ACTION: Final = (ExclusionReason.APPLIED, ExclusionReason.DELIVERED, ExclusionReason.ELSEWHERE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,7 +233,7 @@ class Releases:
                 raise Conflict(
                     f"{view.approver}'s approval expired at {format_utc(view.expires_at)}",
                     param="id",
-                    hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
+                    hint=f"cancel the replay, then create a new plan: redrive cancel {view.id} --reason ...",
                 )
             check_group_order(tx, view)
             if rate is not None:

@@ -88,7 +88,7 @@ class Resend:
         if bool(self.deliveries) is any(getattr(self, name) is not None for name in FILTERS):
             raise InvalidInput(
                 "select the events to resend with either delivery IDs or filters, but not both",
-                hint="for example: redrive delivery resend --destination orders --since 3h",
+                hint="for example: redrive resend --destination orders --since 3h",
             )
 
     def as_dict(self) -> dict[str, Any]:

@@ -41,5 +41,5 @@ def check_group_order(tx: Tx, view: RedriveView) -> None:
             raise Conflict(
                 f"cannot resume: messages of the FIFO group {group!r} failed again, and later ones would overtake them",
                 param="id",
-                hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
+                hint=f"cancel the replay, then create a new plan: redrive cancel {view.id} --reason ...",
             )

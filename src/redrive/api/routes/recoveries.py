@@ -8,18 +8,18 @@ from typing import Annotated, Final
 from redrive.api.authorization import Caller
 from redrive.api.requests import field_doc
 from redrive.api.route import service_route
-from redrive.api.routes.pagination import FilterParams, Past, Reason, common_filters
+from redrive.api.routes.dead_letters import DeadLetterFilterParams, dead_filter
+from redrive.api.routes.pagination import Past, Reason
 from redrive.api.routes.redrives import Attended, DoubtsSettled, Generations, IncludeRetryable
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.recovery.recoveries import Recoveries
 from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RecoverySelection(FilterParams):
+class RecoverySelection(DeadLetterFilterParams):
     """A request to preview a recovery."""
 
     doubts_settled: DoubtsSettled = False
@@ -37,7 +37,7 @@ class RecoverySelection(FilterParams):
 
 
 def _build_selection(caller: Caller, given: RecoverySelection) -> Selection:
-    filters = DeadLetterFilter(**common_filters(caller, given))
+    filters = dead_filter(caller, given)
     return Selection(filters, None, given.doubts_settled, given.generations, include_retryable=given.include_retryable)
 
 

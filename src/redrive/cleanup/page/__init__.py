@@ -142,7 +142,7 @@ def _render_next_step(dead_tenants: list[TenantView]) -> str:
         f"        <p>{tenant.remaining:,} of its rows remain: {escape(tenant.problem or 'its attempts failed')}.</p>\n"
         f"        <ol><li>Inspect the attempts: <code>redrive show {tenant.delivery}</code></li>\n"
         "        <li>Fix the cause, then check: <code>redrive sweep check</code></li>\n"
-        f"        <li>Try again: <code>redrive replay {tenant.delivery} --include-retryable --reason TEXT</code>"
+        f"        <li>Try again: <code>redrive recover {tenant.delivery} --include-retryable --reason TEXT</code>"
         "</li></ol>\n      </div>\n"
     )
 

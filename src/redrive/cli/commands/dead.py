@@ -34,9 +34,7 @@ from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 
-group = typer.Typer(
-    help="List, import, export, discard or correct dead letters (failed deliveries).", no_args_is_help=True
-)
+group = typer.Typer(help="List, import or export dead letters (failed deliveries).", no_args_is_help=True)
 FILTERS: Mapping[str, Any] = {
     **filter_options(DeadLetterFilter),
     "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),

@@ -92,7 +92,7 @@ def _print_report(session: CliSession, source: DeadLetterSource, counts: Mapping
     if queue.dead:
         output.note(f'alarms on {queue.dead} no longer see them; alert on redrive_deliveries{{disposition="dead"}}')
     for name in names:
-        output.note(f"preview a replay: redrive replay --destination {name}")
+        output.note(f"preview a recovery: redrive recover --destination {name} --allow-in-doubt")
 
 
 def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> int | None:

@@ -1,4 +1,4 @@
-"""``dead discard`` and ``dead correct``: close dead letters without replaying them."""
+"""``correct`` and ``dead discard``: close dead letters without replaying them."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Resolution(enum.StrEnum):
 
 Settled = Annotated[
     Resolution | None,
-    typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect"),
+    typer.Option("--resolved", help="Record that the receiver confirmed that the dead letter took effect"),
 ]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
 Reason = Annotated[
@@ -49,6 +49,11 @@ Reason = Annotated[
     typer.Option("--reason", help="Reason to record in the audit log; required without --dry-run", metavar="TEXT"),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the affected dead letters, without changing anything")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add ``correct`` to a command group."""
+    command(app, "correct", settings=("actor", "tenant"))(correct)
 
 
 def _preview_discard(
@@ -60,7 +65,7 @@ def _preview_discard(
         {**options, "doubts_settled": False, "generations": None},
         deliveries,
         what="discard",
-        example="dead discard dlv_... --reason 'test data'",
+        example="cancel --dead dlv_... --reason 'test data'",
     )
     preview = session.backend().dead_letters.preview(selected, actor=session.actor)
     if session.out.is_table:
@@ -140,7 +145,7 @@ def discard(
 ) -> int | None:
     """Close dead letters permanently, so that they cannot be replayed. Their history is kept.
 
-    Example: redrive dead discard --destination staging --reason 'test data'
+    Example: redrive cancel --dead --destination staging --reason 'test data'
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_discard(session, options, deliveries)
@@ -197,6 +202,8 @@ def correct(
 
     Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
     delivery's destination. For a message imported from a broker, PAYLOAD is the new body, and the headers are kept.
+
+    Example: redrive correct dlv_01j9x6m2q8r4t7v0w3y5z8b1cd @fixed.json --reason 'amount was a string'
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     app = session.backend()
@@ -232,7 +239,7 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
 
     session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
     if view.effect == EffectVerdict.APPLIED:
-        hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
+        hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
         raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
     if view.effect == EffectVerdict.IN_DOUBT and not doubts_settled:
         hint = "check with the receiver first, then pass --allow-in-doubt"
@@ -246,4 +253,4 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
 group = dead.group
 command(group, "discard", settings=("actor",), options=SELECTION)(discard)
 command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
-command(group, "correct", settings=("actor", "tenant"))(correct)
+register(group)

@@ -40,7 +40,7 @@ from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, PauseView
 
-group = typer.Typer(help="List, retry, resend, hold or cancel deliveries.", no_args_is_help=True)
+group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
@@ -317,7 +317,7 @@ def cancel_selection(
 
     A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled.
 
-    Example: redrive delivery cancel --destination staging --reason 'test data'
+    Example: redrive cancel --destination staging --reason 'test data'
     """
     selection = select(session, options, delivery)
     if delivery and len(delivery) == 1 and not is_id_file(delivery[0]):
@@ -369,7 +369,7 @@ def hold(
         session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
         return 0
     session.out.line(f"{view.id} is held; it still expires at {format_utc(view.deadline_at)}")
-    session.out.note(f"undo with: redrive delivery release {view.id} --reason checked")
+    session.out.note(f"undo with: redrive resume {view.id} --reason checked")
     return 0
 
 

@@ -303,7 +303,7 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
         )
     if session.out.is_table:
         session.out.line(f"{destination.name} is disabled; {plural(count, 'delivery')} held")
-        undo_command = f"redrive destination enable {_command_arguments(destination)}"
+        undo_command = f"redrive resume --destination {_command_arguments(destination)} --reason over"
         session.out.note(f"held deliveries can still expire. Undo with: {undo_command}")
     else:
         session.out.document({"destination_id": destination.destination_id, "enabled": False, "held": count})
@@ -352,7 +352,7 @@ def remove(
     if affected.dead_letters:
         output.note(
             f"{plural(affected.dead_letters, 'dead letter')} cannot be replayed after removal; to close them: "
-            f"redrive dead discard --destination {destination.destination_id} --reason ..."
+            f"redrive cancel --dead --destination {destination.destination_id} --reason ..."
         )
     return 0
 

@@ -1,20 +1,38 @@
-"""``pause`` and ``resume``: stop and restart attempts in a limit scope."""
+"""``pause`` and ``resume``: stop and restart a limit scope, one delivery or a replay."""
 
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.explain import pause_text
-from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_from_options, gate_json, gate_options, gate_text
-from redrive.cli.output import plural, verbatim
+from redrive.cli.gates import (
+    GATE_OPTIONS,
+    HINT,
+    apply_to_gate,
+    gate_from_options,
+    gate_json,
+    gate_options,
+    gate_text,
+    resolve_gates,
+)
+from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
+from redrive.cli.subjects import refuse_options
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
+from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import Count, PauseView
+
+Subject = Annotated[
+    str | None, typer.Argument(help="Delivery (dlv_...) or replay (rdr_...); omit to select a scope", metavar="[ID]")
+]
 
 
 class PauseAgeOption(enum.StrEnum):
@@ -45,8 +63,15 @@ def pause(
     replace: Annotated[
         bool, typer.Option("--replace", help="Atomically replace the existing pause on this scope")
     ] = False,
+    subject: Subject = None,
+    wait: Annotated[
+        str | None,
+        typer.Option(
+            "--wait", help="With a delivery ID, how long to wait for its running attempt (default: 0s)", metavar="TIME"
+        ),
+    ] = None,
 ) -> int | None:
-    """Pause all deliveries, or those of one scope.
+    """Pause a handler, destination, tenant, delivery or replay, or everything.
 
     Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
     no attempts or worker slots, but can still expire unless you pass --age stop.
@@ -54,9 +79,20 @@ def pause(
     An unknown name is rejected, because a typo would pause nothing. Pass --as-is to pause a name that has no deliveries
     yet.
 
+    With an ID, the command holds one delivery, which can still expire, or halts a replay.
+
     Example: redrive pause --destination orders --for 2h --reason maintenance
     """
     check_reason(reason)
+    if subject is not None:
+        from redrive.cli.commands import delivery, release
+
+        _check_subject(subject, {**options, "for": lasts, "age": age is PauseAgeOption.STOP, "replace": replace})
+        if subject.startswith("dlv_"):
+            return delivery.hold(session, subject, reason, wait or "0s")
+        refuse_options("a replay ID", {"wait": wait})
+        return release.halt(session, reason, subject)
+    refuse_options("a scope", {"wait": wait})
     gate, _ = gate_from_options(session, options)
     for_us = None if lasts is None else duration_us(lasts, "for")
     new_pause = session.operations.pausing.pause(
@@ -81,8 +117,10 @@ def resume(
             "--dry-run", help="Count the paused deliveries that may already have taken effect, without resuming"
         ),
     ] = False,
+    subject: Subject = None,
+    yes: Yes = False,
 ) -> int | None:
-    """Resume paused deliveries.
+    """Resume paused deliveries, a disabled destination or a halted replay.
 
     Ends the pause on one scope. Other pauses still apply. After a pause with --age stop, deadlines are extended by the
     time spent paused.
@@ -90,8 +128,62 @@ def resume(
     Deliveries that may already have taken effect are retried too. Use --dry-run to count them, so that you can hold
     them first. Otherwise --reason is required.
 
+    If the scope is not paused, the command asks whether to enable a disabled destination, or else to lift a 429 block
+    and close the circuit breaker. With an ID, it resumes a held delivery or a halted replay.
+
     Example: redrive resume --destination orders --reason 'maintenance finished'
     """
+    reason = reason or (PLACEHOLDER_REASON if dry_run else "")
+    action: Callable[[], int | None]
+    if subject is not None:
+        from redrive.cli.commands import delivery, release
+
+        _check_subject(subject, options)
+        action = partial(delivery.release if subject.startswith("dlv_") else release.resume, session, subject, reason)
+    else:
+        try:
+            return _end_pause(session, options, reason, dry_run=dry_run)
+        except NotFound as not_paused:
+            action = _confirm_other_action(session, options, reason, not_paused, yes=yes or dry_run)
+    return run_dry(session.out, action) if dry_run else action()
+
+
+def _check_subject(subject: str, scope_options: dict[str, Any]) -> None:
+    """Require the ID of a delivery or replay, and no option of a scope. ``--tenant`` only confines the ID."""
+    if not subject.startswith(("dlv_", "rdr_")):
+        raise InvalidInput(
+            f"{subject!r} is not a delivery ID (dlv_...) or a replay ID (rdr_...)", param="id", hint=HINT
+        )
+    refuse_options("an ID", {name: value for name, value in scope_options.items() if value and name != "tenant"})
+
+
+def _confirm_other_action(
+    session: CliSession, options: dict[str, Any], reason: str, not_paused: NotFound, *, yes: bool
+) -> Callable[[], int | None]:
+    """Return the command that enables or unblocks a scope without a pause. Raise ``not_paused`` unless it is confirmed.
+
+    A script that ends a maintenance pause must not enable an endpoint that its customer has disabled.
+    """
+    from redrive.cli.commands import destination, limit
+
+    gate = resolve_gates(session, options)[0]
+    try:
+        is_webhook = gate.kind is GateKind.DESTINATION and gate.name.startswith("dst_")
+        if is_webhook and not (webhook := session.backend().destinations.get(gate.name)).enabled:
+            change = f"enable the disabled destination {webhook.name} ({webhook.disabled_why})"
+            action = partial(destination.enable, session, gate.name, reason)
+        else:
+            check_change(lambda: session.backend().limits.unblock(gate, reason=reason, actor=session.actor))
+            change = "lift the 429 block or open circuit breaker"
+            action = partial(limit.unblock, session, options, reason)
+        not_paused.hint = f"to {change}, pass --yes"
+        session.out.confirm(f"{change}?", yes=yes)
+    except (Forbidden, NotConfirmed, NotFound):
+        raise not_paused from None
+    return action
+
+
+def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry_run: bool) -> int:
     pausing = session.operations.pausing
 
     def count_ambiguous(scope: Gate) -> Count | None:
@@ -101,11 +193,11 @@ def resume(
         gate, ambiguous = apply_to_gate(session, options, count_ambiguous)
         _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
         return 0
-    check_reason(reason or "")
+    check_reason(reason)
 
     def end_pause(scope: Gate) -> tuple[PauseView, Count | None]:
         ambiguous = count_ambiguous(scope)  # Count before workers can start them.
-        return pausing.resume(scope, reason=reason or "", actor=session.actor, progress=progress), ambiguous
+        return pausing.resume(scope, reason=reason, actor=session.actor, progress=progress), ambiguous
 
     with session.out.progress("extending deadlines") as progress:
         gate, (ended_pause, ambiguous) = apply_to_gate(session, options, end_pause)

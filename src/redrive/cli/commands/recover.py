@@ -2,25 +2,37 @@
 
 from __future__ import annotations
 
+import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.filters import common_filter
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
+from redrive.cli.subjects import refuse_options, sole_id
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.text import tenants_text
-from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 
 if TYPE_CHECKING:
+    from redrive.recovery.preview import Selection
     from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
+Subjects = Annotated[
+    list[str] | None,
+    typer.Argument(
+        help="One failure group (flr_...), or delivery IDs (dlv_...), @FILE or - for stdin; omit to select by filters",
+        metavar="[ID]...",
+    ),
+]
 RecoveryRate = Annotated[
     str | None, typer.Option("--rate", help="Rate of the retries, and of the replay (default: 10/s)", metavar="RATE")
 ]
@@ -49,23 +61,23 @@ def recover(
     resume: Resume = False,
     dry_run: DryRun = False,
     yes: Yes = False,
+    deliveries: Subjects = None,
 ) -> int | None:
-    """Retry waiting deliveries and replay dead letters after a fix.
+    """Send failed deliveries again after a fix.
 
-    Shows one preview of both and asks for confirmation. Without --reason, stops after the preview. The limits, canary
-    batch and approvals of retry and replay apply. Returns once the recovery has started, and workers do the rest.
+    Retries the waiting deliveries early, and replays the dead letters, starting with a canary batch. Shows one preview
+    of both and asks for confirmation. Without --reason, stops after the preview. Returns once the recovery has started,
+    and workers do the rest.
+
+    The ID of a failure group stands for its filters and --include-retryable.
 
     Exits with 8 if the replay awaits approval, and with 5 if matching deliveries were left out.
 
     Example: redrive recover --handler mail --error KeyError --include-retryable --reason 'fixed in 1.4.2'
     """
-    from redrive.recovery.preview import Selection
-
-    generations = MAX_GENERATIONS if options["generations"] is None else options["generations"]
-    filters = DeadLetterFilter(**common_filter(session, options))
-    selection = Selection(
-        filters, None, options["doubts_settled"], generations, include_retryable=options["include_retryable"]
-    )
+    selection = _select(session, options, deliveries)
+    if selection.deliveries:
+        refuse_options("delivery IDs", {"resume": resume or None})
     recoveries, output = session.backend().recoveries, session.out
     arguments: dict[str, Any] = {"rate": rate, "resume": resume, "attended": is_interactive(), "actor": session.actor}
     if reason is not None:
@@ -94,6 +106,35 @@ def recover(
     if result.replay is not None and result.replay.awaits_approval:
         return 8
     return 5 if result.left_out or result.newly_dead else 0
+
+
+def _select(session: CliSession, options: dict[str, Any], arguments: list[str] | None) -> Selection:
+    """Build the selection from a failure group, delivery IDs or filters."""
+    from redrive.recovery.preview import Selection
+
+    if arguments:
+        refuse_options("an ID", {name: options[name] for name in SELECTION})
+    if failure_id := sole_id(arguments, "flr"):
+        options, arguments = {**options, **_failure_filters(session, failure_id), "include_retryable": True}, None
+    return Selection(
+        DeadLetterFilter(**common_filter(session, options)),
+        read_ids(arguments),
+        doubts_settled=options["doubts_settled"],
+        generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
+        include_retryable=options["include_retryable"],
+    )
+
+
+def _failure_filters(session: CliSession, failure_id: str) -> dict[str, Any]:
+    group = session.backend().failures.get(failure_id, tenant=session.selected_tenant)
+    if group.recover_command is None:
+        raise InvalidInput(
+            f"the deliveries of {group.subject} are stuck, and have not failed",
+            param="id",
+            hint=f"to find the cause, run: redrive why --tenant {shlex.quote(group.name)}",
+        )
+    fields = {parameter.name: parameter.field for parameter in PARAMETERS}
+    return {fields[name]: value for name, value in group.filters.items()}
 
 
 def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:

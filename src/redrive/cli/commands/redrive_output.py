@@ -37,15 +37,15 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.IN_DOUBT: (
         "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt"
     ),
-    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive replay list, then run or end it",
-    ExclusionReason.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
+    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive replay list, then run or cancel it",
+    ExclusionReason.DESTINATION_DISABLED: "have a disabled destination, which must be resumed first",
     ExclusionReason.PAUSED: "are paused: for details, see redrive why",
     ExclusionReason.GENERATIONS_SPENT: (
         f"were already replayed {MAX_GENERATIONS} times: an admin can allow more with --generations"
     ),
     ExclusionReason.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
     ExclusionReason.UNDER_WAY: (
-        "are still waiting or running: to skip their backoff, run redrive delivery retry with the same IDs"
+        "are still waiting or running: to skip their backoff, run redrive recover with the same IDs"
     ),
     ExclusionReason.DELIVERED: "were delivered",
     ExclusionReason.CLOSED: "were cancelled or discarded",
@@ -66,7 +66,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.DUPLICATE: (
         "are duplicates of a task or job that is replayed once, through another dead letter: "
-        "close any that remain afterwards with redrive dead discard"
+        "close any that remain afterwards with redrive cancel ID --reason ..."
     ),
     ExclusionReason.MAY_BE_QUEUED: (
         "are Celery tasks that the broker may still deliver, so they could run twice: "
@@ -74,10 +74,10 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.POSSIBLE_DUPLICATE: (
         "have the name and ID of another replayed Celery task, but a different message: "
-        "replay them by ID if they are separate work, or close them with redrive dead discard"
+        "replay them by ID if they are separate work, or close them with redrive cancel ID --reason ..."
     ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
-    ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive dead discard",
+    ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive cancel ID --reason ...",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
@@ -107,6 +107,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
 COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
+_MAX_SUGGESTIONS: Final = 5
 _PANEL: Final = "Replay options"
 
 
@@ -278,10 +279,12 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     other_exclusions = Counter(found.left_out) - Counter({ExclusionReason.IN_DOUBT.value: found.retryable_left_out})
     for reason, count in other_exclusions.items():
         output.note(f"excluded: {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
+        if reason == ExclusionReason.DESTINATION_DISABLED:
+            _suggest_resuming_destinations(session, found)
         if reason == ExclusionReason.APPLIED and found.applied:
             subject = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             delivery_ids = " ".join(found.applied)
-            output.note(f"close {subject}: redrive dead discard {delivery_ids} --resolved applied --reason ...")
+            output.note(f"close {subject}: redrive cancel {delivery_ids} --resolved applied --reason ...")
     for evidence in found.evidence:
         is_change = evidence.name not in (CELERY_SENDER, ORIGIN_DEPTH)
         output.note(f"since they were dead-lettered: {evidence.text}" if is_change else evidence.text)
@@ -293,6 +296,22 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
         order_warnings=found.order_warnings,
         chord_members=found.chord_members,
     )
+
+
+def _suggest_resuming_destinations(session: CliSession, preview: PlanPreview) -> None:
+    """Print the command for each of the first disabled destinations whose dead letters the preview excludes."""
+    excluded_ids = {group.destination for group in preview.groups if group.left_out}
+    tenant = preview.tenants[0] if len(preview.tenants) == 1 else None
+    disabled = [
+        destination
+        for destination in session.backend().destinations.list(tenant=tenant)
+        if destination.destination_id in excluded_ids and not destination.enabled
+    ]
+    for destination in disabled[:_MAX_SUGGESTIONS]:
+        session.out.note(
+            f"to enable {destination.name} and recover its deliveries: "
+            f"redrive recover --destination {destination.destination_id} --resume --reason fixed"
+        )
 
 
 def show_replay_notes(
@@ -452,11 +471,13 @@ def show_report(session: CliSession, view: RedriveView) -> None:
             output.note("published messages stay under way until their consumer has run them; a worker must be running")
     if view.failed:
         output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
+    if command := view.recover_failed_command:
+        output.note(f"after fixing the cause, recover the deliveries that failed again: {command}")
     if view.may_resume(now):
-        output.note(f"to continue after fixing the cause: redrive replay resume {view.id} --reason ...")
+        output.note(f"to send only the remaining deliveries: redrive resume {view.id} --reason ...")
     elif view.state is ReplayState.HALTED:
         output.note(
-            "its approval has expired; create a new plan for the rest, and end this one: redrive replay end "
+            "its approval has expired; create a new plan for the rest, and cancel this one: redrive cancel "
             f"{view.id} --reason ..."
         )
 
@@ -471,7 +492,7 @@ def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
     if any(dead_letter.sequence is not None for dead_letter in failed):
         session.out.note(
             'order: unless a sequence uses on_dead="block", its later deliveries will pass those that failed again; '
-            f"to keep the order, replay those first: redrive replay --redrive {view.id} --reason ..."
+            "to keep the order, recover those before you resume"
         )
 
 

@@ -41,10 +41,11 @@ def replay(
     wait: Wait = "1m",
     yes: Yes = False,
 ) -> int | None:
-    """Send dead letters again at a controlled rate.
+    """Approve or inspect replays, or run one with advanced options.
 
-    Shows a preview, asks for confirmation, runs the replay and reports the results. Without --reason, stops after the
-    preview.
+    A replay sends dead letters again at a controlled rate, and redrive recover is the usual way to start one. This
+    command can also change the canary batch, the attempts and the target queue, and waits for the results. It shows a
+    preview and asks for confirmation. Without --reason, stops after the preview.
 
     Each delivery gets a small new retry budget and keeps its ID and payload, so that receivers can deduplicate it.
     Deliveries known to have taken effect are excluded. Ctrl-C halts the replay, and unsent deliveries remain dead
@@ -97,6 +98,4 @@ def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict
             for parameter in PARAMETERS
             if options[parameter.field] is not None
         )
-        session.out.note(
-            f"matching deliveries are still waiting; to skip their backoff, run: redrive delivery retry {filter_args}"
-        )
+        session.out.note(f"matching deliveries are still waiting; to include them, run: redrive recover {filter_args}")

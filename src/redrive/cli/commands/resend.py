@@ -74,7 +74,7 @@ def resend(
 
     Exits with 5 if deliveries failed or could not be sent, and with 8 if the resend has not finished.
 
-    Example: redrive delivery resend --destination orders --since 3h --reason 'receiver restored from backup'
+    Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
     from redrive.recovery.resend import Resend
 

@@ -66,6 +66,5 @@ def _suggest_recover(session: CliSession, options: dict[str, Any]) -> None:
         ):
             filter_args += " --include-retryable"
             session.out.note(
-                f"matching dead letters are not retried; to replay them, run: redrive replay {filter_args}"
+                f"matching dead letters are not retried; to include them, run: redrive recover {filter_args}"
             )
-            session.out.note(f"to retry and replay in one step, run: redrive recover {filter_args}")

@@ -52,7 +52,7 @@ def _original_payload(visit: UserContext, view: DeliveryView) -> str:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
     if _is_message(view):
         body = decode(body).body
-    hint = f"run: redrive dead correct {view.id} @FILE --reason ..."
+    hint = f"run: redrive correct {view.id} @FILE --reason ..."
     if len(quote_plus(body)) > MAX_FORM_BYTES:
         raise InvalidInput("the payload is too large to edit in the console", hint=hint)
     try:

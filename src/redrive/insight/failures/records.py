@@ -144,7 +144,9 @@ class FailureGroup(Record):
         if self.state is FailureState.STUCK:
             return None
         options = [f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items()]
-        if self.kind is not FailureKind.DESTINATION and not self.is_imported:
+        if self.is_imported:  # the other system may have run them in part
+            options.append("--allow-in-doubt")
+        elif self.kind is not FailureKind.DESTINATION:
             options.append("--include-retryable")
         return f"redrive recover {' '.join(options)}" + (" --resume" if self.paused else "")
 

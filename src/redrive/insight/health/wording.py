@@ -150,32 +150,31 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
     label = key_label(queue.key_id, queue.name, head)
     if queue.replay is not None:
         if is_confined and set(queue.replay.shown.get("tenants", ())) != {head.tenant}:
-            return Wording(f"{label} waits for a shared replay", "ask an unrestricted operator to continue or end it")
+            return Wording(f"{label} waits for a shared replay", "ask an unrestricted operator to resume or cancel it")
         return awaits_replay(f"{label} waits", queue.replay)
     summary = f"{label} is stopped by dead letter {head.delivery}"
     if queue.is_withdrawn:
         return Wording(
-            summary, "it cannot be replayed, so discard it", f"redrive dead discard {head.delivery} --reason withdrawn"
+            summary, "it cannot be replayed, so cancel it", f"redrive cancel {head.delivery} --reason withdrawn"
         )
     option = " --include-retryable" if runs_user_code(head.handler) else ""
-    command = f"redrive replay {head.delivery}{option} --reason fixed"
+    command = f"redrive recover {head.delivery}{option} --reason fixed"
     if is_disabled:
         command = f"redrive recover --destination {head.destination} --resume --reason fixed"
     return Wording(
         summary,
-        "discard the dead letter, or fix its cause and replay it",
+        "cancel the dead letter, or fix its cause and recover it",
         command,
     )
 
 
 def awaits_replay(subject: str, replay: RedriveView) -> Wording:
-    summary, alternative = f"{subject} for replay {replay.id}", "end the replay to let newer deliveries go first, or"
+    summary, alternative = f"{subject} for replay {replay.id}", "cancel the replay to let newer deliveries go first, or"
     if replay.state is ReplayState.HALTED:
-        command = f"redrive replay resume {replay.id} --reason fixed"
+        command = f"redrive resume {replay.id} --reason fixed"
         remedy = f"{alternative} resume it"
-        if replay.progress.failed:
-            retry = f"redrive replay --redrive {replay.id} --include-retryable --reason fixed"
-            remedy = f"to keep the order, first replay its failed deliveries ({retry}), then resume it"
+        if retry := replay.recover_failed_command:
+            remedy = f"to keep the order, first recover its failed deliveries ({retry}), then resume it"
         return Wording(f"{summary}, which is halted", remedy, command)
     if replay.awaits_approval:
         command = f"redrive replay approve {replay.id} --reason checked"
@@ -200,8 +199,8 @@ def not_consumed(stall: QueueStall) -> Wording:
 def held(group: BacklogGroup) -> Wording:
     return Wording(
         f"deliveries{of_tenant(group.tenant)} are held by an operator",
-        "list them with redrive delivery list --held, and release each one",
-        f"redrive delivery release {group.delivery} --reason checked",
+        "list them with redrive delivery list --held, and resume each one",
+        f"redrive resume {group.delivery} --reason checked",
     )
 
 
@@ -216,7 +215,7 @@ def disabled(destination: UnusableDestination, now: int) -> Wording:
         summary += f"; next trial delivery {format_time(destination.probe_at, now)}"
         command = f"redrive recover --destination {destination.destination_id} --resume --reason fixed"
         return Wording(summary, "fix the receiver, then enable it and send its failed deliveries first", command)
-    return Wording(summary, "enable it", f"redrive destination enable {_arguments(destination)}")
+    return Wording(summary, "resume it", f"redrive resume --destination {_arguments(destination)} --reason fixed")
 
 
 def secrets_expired(destination: UnusableDestination, expired_at: int) -> Wording:

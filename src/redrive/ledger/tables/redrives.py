@@ -152,6 +152,15 @@ class RedriveView(Record):
         """The prefix of the SQL statements that select this kind of plan's next and ended items."""
         return "copy" if self.copies_messages else "resend" if self.is_resend else "redrive"
 
+    @property
+    def recover_failed_command(self) -> str | None:
+        """The command for the dead letters that failed again, which resuming skips. None if it would select nothing."""
+        if not self.failed or self.creates_deliveries:
+            return None
+        was_in_doubt = self.has_imports or self.selection.get("doubts_settled")
+        option = "--allow-in-doubt" if was_in_doubt else "--include-retryable"
+        return f"redrive recover --redrive {self.id} {option} --reason fixed"
+
     def may_resume(self, now: int) -> bool:
         """Return whether the replay is halted and can be resumed at ``now``.
 
