@@ -136,9 +136,9 @@ def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> No
 
 def test_queue_examples_in_the_manual_are_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    for text in examples("queues", "toml"):
+    for text in examples("brokers/queues", "toml") + examples("brokers/dead-letters", "toml"):
         assert parse_queues(tomllib.loads(text)["queues"])
     names: dict[str, Any] = {}
-    exec(examples("queues")[0], names)
+    exec(examples("brokers/queues")[0], names)
     with names["app"] as app:
         assert [view.handler for view in app.operations.search().items] == ["queue.orders"]

@@ -16,7 +16,7 @@ from tests.support.cli_rig import ok, spawn, wait_for_exit
 from redrive import Redrive
 from redrive.errors import InvalidInput
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs" / "sweeps.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).resolve().parents[2] / "docs" / "sweeps" / "running.md").read_text(encoding="utf-8")
 NOTES: dict[str, Any] = {
     "table": "note",
     "tenant": "tenant_id",
@@ -154,7 +154,7 @@ def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatc
             db.execute(sa.text(statement))
     (code,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     namespace: dict[str, Any] = {}
-    exec(compile(code, "sweeps.md", "exec"), namespace)
+    exec(compile(code, "running.md", "exec"), namespace)
     with namespace["app"] as app:
         app.init()
         app.sweeps.install()
