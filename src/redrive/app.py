@@ -25,6 +25,7 @@ from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
+from redrive.runtime.recover_entry import RecoverMixin
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
@@ -71,7 +72,7 @@ else:
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin):
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
@@ -385,7 +386,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
 
     @property
     def dead_letters(self) -> DeadLetters:
-        """API to discard or export dead letters, or resend them with a corrected payload."""
+        """API to list, discard or export dead letters, or resend them with a corrected payload."""
         from redrive.recovery.dead_letters import DeadLetters
 
         return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)

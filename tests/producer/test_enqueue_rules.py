@@ -161,9 +161,9 @@ def test_missing_and_bad_keys_are_refused(tmp_path: Path, key: Any) -> None:
 
 
 @pytest.mark.promise("identity-key-required")
-def test_async_enqueue_without_an_idempotency_key_is_rejected(tmp_path: Path) -> None:
+def test_async_enqueue_with_a_key_of_none_is_rejected(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
-        asyncio.run(app.enqueue_async("job", {"n": 1}))
+        asyncio.run(app.enqueue_async("job", {"n": 1}, key=None))
     assert caught.value.param == "key"
 
 

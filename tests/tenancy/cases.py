@@ -165,6 +165,11 @@ def cases(world, tenant):
         "releases.watch": calls_with(
             "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
+        "dead_letters.list": [
+            {},
+            {"tenant": tenant.name},
+            *calls_with("destination", tenant.destination, tenant.destination_name),
+        ],
         "dead_letters.export": calls_with("filters", None, *dead_filters),
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.preview": calls_with("selection", *selections),

@@ -25,6 +25,8 @@ from redrive.domain.values import duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
+from redrive.runtime.recover_entry import RecoverMixin
+from redrive.tasks.scalar_codec import dump_object
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
@@ -45,7 +47,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
 
 
-class Client(EraseTenantMixin):
+class Client(EraseTenantMixin, RecoverMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -82,7 +84,7 @@ class Client(EraseTenantMixin):
         event_type: str,
         payload: Any,
         *,
-        event_id: Key | Unique,
+        event_id: Key | Unique = UNIQUE,
         tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
@@ -97,8 +99,8 @@ class Client(EraseTenantMixin):
 
         Args:
             event_type: Event type, such as ``order.paid``.
-            payload: JSON-serializable value, or a string or bytes to send unchanged.
-            event_id: Idempotency key, or ``UNIQUE`` to always create a new event.
+            payload: Request body, encoded as by :meth:`redrive.Redrive.publish`.
+            event_id: Idempotency key. Without one, each call creates a new event.
             tenant: Tenant that owns the event.
             scope: Label for filtering deliveries within the tenant.
             content_type: Media type of the payload.
@@ -140,7 +142,7 @@ class Client(EraseTenantMixin):
         handler: str,
         payload: Any = None,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         tenant: str = "default",
         scope: str | None = None,
         destination: str = "",
@@ -165,7 +167,7 @@ class Client(EraseTenantMixin):
         Args:
             handler: Name of a handler in the server's application.
             payload: JSON-serializable value passed to the handler.
-            key: Idempotency key, or ``UNIQUE`` to always create a new job.
+            key: Idempotency key. Without one, each call creates a new job.
             tenant: Tenant that owns the job.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
@@ -321,7 +323,7 @@ class Client(EraseTenantMixin):
 
     @property
     def dead_letters(self) -> RemoteDeadLetters:
-        """The interface for discarding and correcting dead letters."""
+        """The interface for listing, discarding and correcting dead letters."""
         from redrive.client.recovery import RemoteDeadLetters
 
         return RemoteDeadLetters(self._http)
@@ -415,10 +417,12 @@ class RemoteClock:
 
 
 def _encode_event(event: Event) -> dict[str, Any]:
-    payload_fields: dict[str, Any] = {"payload": with_text_values(event.payload)}
+    payload_fields: dict[str, Any]
     if isinstance(event.payload, str | bytes | bytearray | memoryview):
         body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)
         payload_fields = {"payload_base64": base64.b64encode(body).decode()}
+    else:
+        payload_fields = {"payload": with_text_values(event.payload, dump_object=dump_object)}
     fields = {
         "event_type": event.event_type,
         "event_id": _encode_key(event.event_id),

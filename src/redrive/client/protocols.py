@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
+from redrive.domain.identity import UNIQUE
+
 if TYPE_CHECKING:
     import threading
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -450,7 +452,7 @@ class Backend(Protocol):
         event_type: str,
         payload: Any,
         *,
-        event_id: Key | Unique,
+        event_id: Key | Unique = UNIQUE,
         tenant: str = ...,
         scope: str | None = ...,
         content_type: str = ...,
@@ -462,7 +464,7 @@ class Backend(Protocol):
         handler: str,
         payload: Any = ...,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         tenant: str = ...,
         scope: str | None = ...,
         destination: str = ...,

@@ -10,7 +10,7 @@ from dataclasses import asdict, replace
 from typing import Any, Final
 
 from redrive.client.http import format_path
-from redrive.client.operations import dead_query
+from redrive.client.operations import RemoteOperations, dead_query
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.etags import threshold_etag
@@ -18,6 +18,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_iso
 from redrive.recovery.dead_letters import DiscardPreview
@@ -197,6 +198,19 @@ class RemoteReleases(RemoteService):
 
 class RemoteDeadLetters(RemoteService):
     """Blocking client for :class:`~redrive.recovery.dead_letters.DeadLetters`, which documents the arguments."""
+
+    def list(
+        self,
+        *,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | None = None,
+        limit: int = 50,
+        actor: str = "",
+    ) -> Sequence[DeadLetterView]:
+        """Return the newest open dead letters."""
+        filters = DeadLetterFilter(handler=handler, destination=destination, tenant=tenant)
+        return RemoteOperations(self._http).dead_letters(filters, limit=limit, actor=actor).items
 
     def preview(self, selection: Selection, *, actor: str = "") -> DiscardPreview:
         """Preview a discard without changing anything."""

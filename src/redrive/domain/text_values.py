@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, MutableSequence, Set
 from datetime import date, time
 from decimal import Decimal
+from enum import Enum
 from uuid import UUID
 
-from redrive.domain.payload import MAX_DEPTH
+from redrive.domain.payload import MAX_DEPTH, canonical_json
+
+DumpObject = Callable[[object], object]
+"""Returns an object's JSON form, or the object itself if it has none."""
 
 
 def as_text(value: object) -> str:
@@ -18,17 +23,37 @@ def as_text(value: object) -> str:
     raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
 
 
-def with_text_values(value: object, parents: tuple[object, ...] = ()) -> object:
-    """Return a copy of a payload with such values as strings. Anything invalid is left for the encoder to report."""
+def with_text_values(
+    value: object, parents: tuple[object, ...] = (), *, dump_object: DumpObject | None = None
+) -> object:
+    """Return a copy of a payload with such values as strings. Anything invalid is left for the encoder to report.
+
+    Enums become their values, and sets become sorted lists. ``dump_object`` converts the values of other types.
+    """
+    if isinstance(value, Enum):
+        value = value.value
+    if value is None or isinstance(value, str | int | float):
+        return value
     if isinstance(value, date | time | UUID | Decimal):
         return as_text(value)
-    if (
-        not isinstance(value, dict | list | tuple)
-        or any(value is parent for parent in parents)
-        or len(parents) > MAX_DEPTH
-    ):
+    if isinstance(value, bytearray) or not isinstance(value, Mapping | MutableSequence | tuple | Set):
+        return value if dump_object is None else dump_object(value)
+    if any(value is parent for parent in parents) or len(parents) > MAX_DEPTH:
         return value
-    parents = (*parents, value)
-    if isinstance(value, dict):
-        return {key: with_text_values(item, parents) for key, item in value.items()}
-    return [with_text_values(item, parents) for item in value]
+
+    def convert(member: object) -> object:
+        return with_text_values(member, (*parents, value), dump_object=dump_object)
+
+    if isinstance(value, Mapping):
+        members = {_key_text(convert(key), key): convert(item) for key, item in value.items()}
+        return members if len(members) == len(value) else value  # keys such as 1 and "1" must not merge
+    items = [convert(item) for item in value]
+    # A set's order varies by process, so a duplicate would look like a conflict.
+    return sorted(items, key=repr) if isinstance(value, Set) else items
+
+
+def _key_text(json_form: object, key: object) -> object:
+    """Return a dictionary key as text, or unchanged if it has no text form."""
+    if isinstance(json_form, int | float):
+        return canonical_json(json_form).decode()
+    return json_form if isinstance(json_form, str) else key

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.identity import Key, Unique, from_text
+from redrive.domain.identity import UNIQUE, Key, Unique, from_text
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
@@ -268,7 +268,7 @@ class Producer:
         handler: str,
         payload: Any = None,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         tenant: str = DEFAULT_TENANT,
         scope: str | None = None,
         destination: str = "",
@@ -296,8 +296,8 @@ class Producer:
         Args:
             handler: Name of the handler that runs the job.
             payload: JSON-serializable value passed to the handler.
-            key: Idempotency key, such as an order ID, unique per handler and tenant. Pass ``UNIQUE`` to skip
-                deduplication.
+            key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each call creates
+                a new job.
             tenant: Tenant that owns the job, used for fair scheduling, limits and access control.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
@@ -401,7 +401,7 @@ class Producer:
         """
         connection = arguments.pop("connection", None)
         allow_unknown = arguments.pop("allow_unknown", False)
-        spec = JobSpec(handler, payload, **arguments)
+        spec = JobSpec(handler, payload, arguments.pop("key", UNIQUE), **arguments)
         return (await self.enqueue_many_async([spec], connection=connection, allow_unknown=allow_unknown))[0]
 
     async def enqueue_many_async(
@@ -460,7 +460,7 @@ class Producer:
         event_type: str,
         payload: Any,
         *,
-        event_id: Key | Unique,
+        event_id: Key | Unique = UNIQUE,
         tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
@@ -472,13 +472,15 @@ class Producer:
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
-        Publishing is idempotent: repeating a call returns the original event and deliveries.
+        Publishing is idempotent: repeating a call with an ``event_id`` returns the original event and deliveries.
 
         Args:
             event_type: Event type, such as ``order.paid``.
             payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
-                are encoded as JSON, with UUIDs, decimals, dates and times as strings.
-            event_id: Your idempotency key for the event, unique within the tenant, or ``UNIQUE`` to skip deduplication.
+                are encoded as JSON, with UUIDs, decimals, dates and times as strings. With the ``tasks`` extra, it can
+                contain any value that a task accepts, such as a dataclass or a pydantic model.
+            event_id: Your idempotency key for the event, unique within the tenant. Without one, each call creates a
+                new event.
             tenant: Tenant whose destinations receive the event. An integer means its decimal text.
             scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
             content_type: Value of the Content-Type header.
@@ -559,7 +561,9 @@ class Producer:
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
         prepared = self.rejections.count_error(
-            lambda: [publish.prepare_event(event, self.max_payload_bytes) for event in events]
+            lambda: [
+                publish.prepare_event(event, self.max_payload_bytes, dump_object=self._dump_object) for event in events
+            ]
         )
         return PublishRequest(
             self._path_of(connection),
@@ -569,6 +573,10 @@ class Producer:
             is_ordered=any(map(_ORDERING, prepared)),
             is_unresolved=any(event.destination is not None for event in prepared),
         )
+
+    def _dump_object(self, value: object) -> object:
+        """Return the JSON form of an object in an event's payload, in an application that has tasks."""
+        return value
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.

@@ -31,6 +31,11 @@ class Job:
     state: str | None = field(default=None, compare=False, repr=False)
     replaced: str | None = field(default=None, compare=False, repr=False)
 
+    @property
+    def id(self) -> str:
+        """The job's ``delivery_id``."""
+        return self.delivery_id
+
 
 @dataclass(frozen=True, slots=True)
 class Publication:
@@ -45,6 +50,11 @@ class Publication:
     event_id: str
     created: bool
     deliveries: tuple[str, ...]
+
+    @property
+    def id(self) -> str:
+        """The event's ``event_id``."""
+        return self.event_id
 
 
 def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]:

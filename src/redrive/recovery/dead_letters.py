@@ -10,6 +10,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any, Final
 
+from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
@@ -30,7 +31,7 @@ from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeliveryView
+from redrive.ledger.records import DeadLetterView, DeliveryView
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
@@ -81,7 +82,7 @@ class DiscardPreview:
 
 
 class DeadLetters:
-    """Discard, correct or export dead letters. Available as ``app.dead_letters``.
+    """List, discard, correct or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -93,6 +94,34 @@ class DeadLetters:
         self._rules = rules or RecoveryRules()
         self._ledger = ledger
         self._build_correction = work_of
+
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    def list(
+        self,
+        *,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | None = None,
+        limit: int = 50,
+        actor: str = "library",
+    ) -> Sequence[DeadLetterView]:
+        """Return the newest open dead letters. For more filters and for paging, use ``app.operations.dead_letters``.
+
+        Args:
+            handler: Only the dead letters of this handler or task name.
+            destination: Only the dead letters of the destination with this name or ID.
+            tenant: Only the dead letters of this tenant.
+            limit: Maximum number to return, from 1 to 1,000.
+            actor: User whose permissions apply.
+        """
+        from redrive.ledger.queries import search
+
+        def query(tx: Tx) -> Sequence[DeadLetterView]:
+            key = destination and lookup.destination_key(tx, actor, destination, tenant, handler)
+            filters = DeadLetterFilter(handler=handler, destination=key, tenant=tenant)
+            return search.search_dead(tx, lookup.search_filters(tx, actor, filters), None, limit).items
+
+        return self._ledger.read_sync(query)
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:

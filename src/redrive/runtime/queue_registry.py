@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
 from redrive.domain.envelope import RAW_BYTES, Decoders, decode_json
 from redrive.domain.handlers import QUEUE_PREFIX
-from redrive.domain.identity import Key, Unique
+from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
@@ -83,7 +83,7 @@ class QueueRegistry(HandlerRegistry):
         queue: str,
         body: Any,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         headers: Mapping[str, Any] | None = None,
         group: str | None = None,
         tenant: str = "default",
@@ -106,7 +106,7 @@ class QueueRegistry(HandlerRegistry):
         Args:
             queue: Name of a configured queue.
             body: Bytes and strings are sent unchanged; other values are encoded as JSON.
-            key: Idempotency key, unique per queue and tenant. Pass ``UNIQUE`` to skip deduplication.
+            key: Idempotency key, unique per queue and tenant. Without one, each call sends a new message.
             headers: AMQP headers, SQS message attributes, further stream fields, or a BullMQ job's name and options.
             group: SQS message group ID. On a FIFO queue, ``group`` and ``sequence`` default to each other, and a
                 message with neither has its own group.
@@ -145,7 +145,8 @@ class QueueRegistry(HandlerRegistry):
     async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
         """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
         parts = {name: arguments.pop(name, None) for name in ("headers", "group", "routing_key", "properties")}
-        request = self._message_request(JobSpec(queue, body, **arguments), connection, **parts)
+        spec = JobSpec(queue, body, arguments.pop("key", UNIQUE), **arguments)
+        request = self._message_request(spec, connection, **parts)
         return to_jobs(request.items, await self._submit_async(request, connection))[0]
 
     def _message_request(

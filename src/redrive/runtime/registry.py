@@ -120,6 +120,7 @@ class HandlerRegistry(Producer):
         name: str,
         *,
         policy: Policy = JOBS,
+        max_attempts: int | None = None,
         timeout: float | timedelta | str | None = None,
         unknown: OnUnknown | str | None = None,
         confirm: ConfirmFunction | None = None,
@@ -143,6 +144,7 @@ class HandlerRegistry(Producer):
         Args:
             name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
             policy: The retry policy for new jobs. By default, up to 24 attempts with exponential backoff.
+            max_attempts: Maximum number of attempts, including the first. Defaults to the policy's.
             timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. No limit by default. An
                 attempt that times out may have taken effect, so its outcome is unknown.
             unknown: The action after an unknown outcome: ``retry``, ``hold`` (dead-letter the job) or ``confirm`` (call
@@ -175,6 +177,8 @@ class HandlerRegistry(Producer):
         if name == WEBHOOK or name in self._handlers:
             raise ConfigError(f"there is already a handler {name!r}", param="name")
         effective_policy = policy if unknown is None else with_unknown(policy, unknown)
+        if max_attempts is not None:
+            effective_policy = replace(effective_policy, max_attempts=max_attempts)
         if effective_policy.on_unknown is OnUnknown.CONFIRM and confirm is None:
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:

@@ -11,6 +11,7 @@ from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
 from redrive.tasks.options import check_options
+from redrive.tasks.scalar_codec import dump_object
 from redrive.tasks.task import Task, build_handler
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
@@ -89,6 +90,9 @@ class TaskRegistry(HandlerRegistry):
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
+
+    def _dump_object(self, value: object) -> object:
+        return dump_object(value)
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise :class:`InvalidInput` if the schedule's handler is unknown or cannot accept its payload."""

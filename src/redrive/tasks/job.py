@@ -15,6 +15,7 @@ from redrive.producer.results import Job
 
 if TYPE_CHECKING:
     from redrive.operations.results import Results
+    from redrive.producer.producer import Producer
     from redrive.tasks.codec import Codec
 
 R_co = TypeVar("R_co", covariant=True)
@@ -69,9 +70,28 @@ class ReturnValue:
 
 
 class TaskJob(Job, Generic[R_co]):
-    """A :class:`Job` of a task, which can wait for the task's return value."""
+    """A :class:`Job` of a task, which you can cancel or wait for."""
 
     _returns: ReturnValue
+    _app: Producer
+
+    def cancel(self, *, reason: str = "cancelled by the application") -> bool:
+        """Cancel the job. A running job is cancelled when its attempt ends, unless the attempt succeeds.
+
+        Args:
+            reason: Explanation for the audit log.
+
+        Returns:
+            True if the job is cancelled, or False if an attempt is still running.
+
+        Raises:
+            Conflict: The job has already finished.
+            NotFound: The job is not committed yet, or was deleted by ledger retention.
+        """
+        from redrive.operations.operator_api import Operations
+
+        self._app._require_no_transaction("cancel a job")
+        return Operations(self._app.ledger).cancel(self.delivery_id, reason=reason)
 
     @overload
     def result(self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
@@ -101,8 +121,8 @@ class TaskJob(Job, Generic[R_co]):
         return self._returns.load(await self._returns.results.wait_async(self.delivery_id, timeout))
 
 
-def task_job(job: Job, returns: ReturnValue) -> TaskJob[Any]:
-    """Return a copy of ``job`` that can wait for its result."""
+def task_job(job: Job, returns: ReturnValue, app: Producer | None = None) -> TaskJob[Any]:
+    """Return a copy of ``job`` that can wait for its result, and that ``app`` can cancel."""
     typed_job: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
-    object.__setattr__(typed_job, "_returns", returns)  # not a field, so that dataclasses.asdict() stays serializable
+    vars(typed_job).update(_returns=returns, _app=app)  # not fields, so that dataclasses.asdict() stays serializable
     return typed_job

@@ -45,7 +45,7 @@ _CELERY_ADVICE: Final = {
     "eta": "use at=",
     "headers": "use .using(metadata=...), and read it as ctx.metadata",
     "ignore_result": "use @app.task(store_result=False)",
-    "max_retries": "use policy=Policy(max_attempts=...), which includes the first attempt",
+    "max_retries": "use @app.task(max_attempts=...), which includes the first attempt",
     "queue": "use pool=, and select it with redrive worker --pool NAME",
     "rate_limit": "run redrive limit set --handler NAME --rate RATE",
     "retry_backoff": "retries use exponential backoff by default",

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
+from functools import lru_cache
 from importlib import import_module
 from importlib.util import find_spec
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, Union, get_args, get_origin
 
+from redrive.errors import ConfigError, PayloadInvalid
 from redrive.process.deferred_import import defer_import
 from redrive.process.fork import FORK_LOCK
 
@@ -65,6 +68,20 @@ def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
     if all(member in _SCALARS for member in types):
         return ScalarCodec(name, annotation, types)
     return _pydantic_codec(name, annotation)
+
+
+def dump_object(value: object) -> object:
+    """Return the JSON form that an object has as a task's argument, or the object itself if its type has none."""
+    with contextlib.suppress(ConfigError, NameError):
+        return _payload_codec(value.__class__).dump_tagged(value)[0]
+    with contextlib.suppress(ConfigError, PayloadInvalid):  # a lazy string is accepted without its own annotation
+        return _payload_codec(Any).dump_tagged(value)[0]
+    return value
+
+
+@lru_cache(maxsize=256)
+def _payload_codec(annotation: Any) -> Codec:
+    return _pydantic_codec("payload", annotation)
 
 
 def _pydantic_codec(name: str, annotation: Any) -> Codec:

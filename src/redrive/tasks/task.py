@@ -96,16 +96,17 @@ class Task(Generic[P, R]):
             PayloadInvalid: An argument does not match its annotation, or cannot be restored from JSON.
             RedriveError: Any error of :meth:`Redrive.enqueue`.
         """
-        return task_job(self._app.enqueue(self.name, self._payload(args, kwargs), **self._options), self._returns)
+        job = self._app.enqueue(self.name, self._payload(args, kwargs), **self._options)
+        return task_job(job, self._returns, self._app)
 
     async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskJob[R]:
         """Enqueue a job without blocking the event loop. See :meth:`enqueue`."""
         job = await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._options)
-        return task_job(job, self._returns)
+        return task_job(job, self._returns, self._app)
 
     def job(self, delivery_id: str) -> TaskJob[R]:
-        """Refer to an earlier job of this task by its delivery ID, to read its result. Does not query the ledger."""
-        return task_job(Job(delivery_id, created=False), self._returns)
+        """Refer to an earlier job of this task by its delivery ID. Does not query the ledger."""
+        return task_job(Job(delivery_id, created=False), self._returns, self._app)
 
     def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
         """Describe a job for :meth:`Redrive.enqueue_many`. Takes the same arguments as :meth:`enqueue`."""

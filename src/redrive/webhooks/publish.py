@@ -17,7 +17,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
-from redrive.domain.text_values import with_text_values
+from redrive.domain.text_values import DumpObject, with_text_values
 from redrive.domain.values import check_event_type, check_label, tenant_name, utc_us
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
@@ -36,7 +36,7 @@ class Event:
     Attributes:
         event_type: Event type, such as ``order.paid``.
         payload: Request body. Bytes and strings are sent unchanged; other values are encoded as JSON.
-        event_id: Your idempotency key for the event, or ``UNIQUE`` to skip deduplication.
+        event_id: Your idempotency key for the event. Without one, each call creates a new event.
         tenant: Tenant whose destinations receive the event.
         scope: Scope within the tenant. Defaults to each destination's scope.
         content_type: Value of the Content-Type header.
@@ -50,7 +50,7 @@ class Event:
 
     event_type: str
     payload: Any
-    event_id: Key | Unique
+    event_id: Key | Unique = UNIQUE
     tenant: str = "default"
     scope: str | None = None
     content_type: str = "application/json"
@@ -64,7 +64,7 @@ class Event:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
-def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
+def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObject | None = None) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
@@ -72,7 +72,7 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
     else:
         _check_names(*names)
     content_type = event.content_type
-    body = encode_body(event.payload, is_json=is_json_type(content_type))
+    body = encode_body(event.payload, is_json=is_json_type(content_type), dump_object=dump_object)
     if len(body) > max_payload_bytes:
         raise PayloadTooLarge(
             f"the payload is {len(body)} bytes, the limit is {max_payload_bytes}",
@@ -104,7 +104,7 @@ def _identify(event: Event) -> tuple[bytes, Key]:
         return event_id, event_id
     if key is None:
         raise InvalidInput(
-            "event_id is required", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
+            "event_id cannot be None", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
         )
     try:
         return identity.event_id(event.tenant, key), key
@@ -123,7 +123,7 @@ _check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most events use the same few names. Only valid strings are cached."""
 
 
-def encode_body(payload: Any, *, is_json: bool) -> bytes:
+def encode_body(payload: Any, *, is_json: bool, dump_object: DumpObject | None = None) -> bytes:
     """Encode a payload as a request body. JSON passed as bytes or text is validated but not reformatted."""
     if isinstance(payload, bytes | bytearray | memoryview):
         body = bytes(payload)
@@ -138,7 +138,7 @@ def encode_body(payload: Any, *, is_json: bool) -> bytes:
         try:
             return canonical_json(payload)
         except PayloadInvalid:  # converting first would slow down plain payloads
-            return canonical_json(with_text_values(payload))
+            return canonical_json(with_text_values(payload, dump_object=dump_object))
     if is_json:
         check_json_bytes(body)
     return body

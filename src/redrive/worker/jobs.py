@@ -79,6 +79,7 @@ class HandlerOptions(TypedDict, total=False):
     """The options of ``Redrive.handler``."""
 
     policy: Policy
+    max_attempts: int | None
     timeout: float | timedelta | str | None
     unknown: OnUnknown | str | None
     confirm: ConfirmFunction | None
