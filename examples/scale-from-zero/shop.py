@@ -1,4 +1,4 @@
-"""An application whose workers run only while there is work. See docs/mechanisms.md."""
+"""An application whose workers run only while there is work. See docs/operate/scale.md."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Write a week of webhook history to ./redrive.db, for the walkthrough in docs/tuning.md.
+"""Write a week of webhook history to ./redrive.db, for the walkthrough in docs/operate/tuning.md.
 
 A real worker sends to a local receiver, and a manual clock skips the waiting. The receiver has brief failures, one
 three-hour outage, and a few events that it never accepts.

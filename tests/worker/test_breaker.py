@@ -276,7 +276,7 @@ def test_429_and_404_responses_do_not_open_the_breaker(tmp_path: Path, kind: str
 
 @pytest.mark.promise("breaker-counts-answers")
 def test_rejected_payloads_do_not_open_the_breaker(tmp_path: Path) -> None:
-    """As docs/limits.md says: by raising Permanent or Retry, or by naming the exceptions that mean it."""
+    """As docs/operate/limits.md says: by raising Permanent or Retry, or by naming the exceptions that mean it."""
     with make_breaker_app(tmp_path, BreakerRules(volume=1, share=0.01)) as app:
 
         @app.handler("job", policy=POLICY, outcomes={KeyError: Permanent()})

@@ -340,7 +340,7 @@ OPTIONS: Final = options_of(
     table=Option(_read_identifier, "The table, optionally with its schema.", default_text="required"),
     tenant=Option(
         _read_tenant,
-        "The tenant column, [a foreign-key path](../sweeps.md#tenants), or ``false``.",
+        "The tenant column, [a foreign-key path](../sweeps/running.md#tenants), or ``false``.",
         default_text="required",
     ),
     age=Option(_read_age, "A timestamp column or SQL expression.", default_text="required, or ``expires``"),
@@ -351,7 +351,7 @@ OPTIONS: Final = options_of(
     ),
     holds=Option(
         _read_holds,
-        "One [hold source](../sweeps.md#legal-holds), a list of them, or ``false``.",
+        "One [hold source](../sweeps/holds.md), a list of them, or ``false``.",
         default_text="required",
     ),
     key=Option(_read_columns, "A unique key: one column or a list."),
@@ -368,23 +368,32 @@ OPTIONS: Final = options_of(
     ),
     children=Option(
         _read_children,
-        "[Tables](../sweeps.md#children-and-foreign-keys) whose referring rows are deleted too, or set to NULL.",
+        "[Tables](../sweeps/running.md#children-and-foreign-keys) whose referring rows are deleted or set to NULL.",
     ),
     anonymise=Option(_read_anonymise, "Columns to overwrite instead of deleting the row."),
-    function=Option(_read_function, "Python only: a [function](../sweeps.md#custom-functions) that removes the rows."),
+    function=Option(
+        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that removes the rows."
+    ),
     database=Option(_read_database, "A database URL or ``env:NAME``.", default_text="the ledger's database"),
     enabled=Option(boolean, "``false`` disables the policy, including sweeps in progress."),
     batch=Option(integer_in(1, DEFAULT_BATCH_SIZE), "Maximum rows per transaction."),
     partition=Option(integer_in(1, 10_000_000), "Maximum rows per delivery."),
-    divide=Option(_read_function, "Python only: a [function](../sweeps.md#custom-functions) that partitions a sweep."),
-    tenants=Option(
-        _read_tenants, "Your [tenants table](../sweeps.md#tenants), optionally with a retention period per tenant."
+    divide=Option(
+        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that partitions a sweep."
     ),
-    health=Option(_read_health, "[Conditions that pause a sweep](../sweeps.md#running-a-sweep).", default_text="unset"),
+    tenants=Option(
+        _read_tenants,
+        "Your [tenants table](../sweeps/running.md#tenants), optionally with a retention period per tenant.",
+    ),
+    health=Option(
+        _read_health,
+        "[Conditions that pause a sweep](../sweeps/running.md#control-a-running-sweep).",
+        default_text="unset",
+    ),
     lock_timeout=Option(_read_timeout_ms, "How long a batch waits for a lock on PostgreSQL.", unit="ms"),
     statement_timeout=Option(_read_timeout_ms, "Time limit for each statement of a batch on PostgreSQL.", unit="ms"),
-    archive=Option(_read_keep_us, "How long deleted rows [can be restored](../sweep-undo.md)."),
-    after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweep-undo.md) for each deleted row."),
+    archive=Option(_read_keep_us, "How long deleted rows [can be restored](../sweeps/archives.md)."),
+    after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweeps/archives.md) for each deleted row."),
     max_attempts=Option(
         integer_in(1, 1000),
         "Attempts of each partition before it becomes a dead letter, from 1 to 1,000.",

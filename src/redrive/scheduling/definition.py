@@ -28,7 +28,7 @@ def _payload(raw: object, name: str) -> dict[str, Any]:
 
 
 OPTIONS: Final = {
-    "cron": Option(optional(string), "A [cron expression](../schedules.md#cron-syntax)."),
+    "cron": Option(optional(string), "A [cron expression](../jobs/schedules.md#cron-syntax)."),
     "every": Option(optional(duration_us), 'A fixed interval, such as ``"15m"``.'),
     "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
     "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),
@@ -36,13 +36,14 @@ OPTIONS: Final = {
     "tenant": Option(check_label, "Tenant that owns the job.", "default"),
     "catch_up": Option(
         one_of(list(CatchUp), CatchUp),
-        'Policy for [missed runs](../schedules.md#missed-runs): ``"latest"``, ``"all"`` or ``"skip"``.',
+        'Policy for [missed runs](../jobs/schedules.md#missed-runs): ``"latest"``, ``"all"`` or ``"skip"``.',
         CatchUp.LATEST,
     ),
     "window": Option(duration_us, "Maximum age of a missed run that can still start.", "1d"),
     "overlap": Option(
         one_of(list(Overlap), Overlap),
-        'Policy for [overlapping runs](../schedules.md#overlapping-runs): ``"buffer_one"``, ``"skip"`` or ``"allow"``.',
+        "Policy for [overlapping runs](../jobs/schedules.md#overlapping-runs): "
+        '``"buffer_one"``, ``"skip"`` or ``"allow"``.',
         Overlap.BUFFER_ONE,
     ),
     "jitter": Option(duration_us, "Maximum delay added to each run.", 0),

@@ -1,4 +1,4 @@
--- The public SQL API (docs/sql.md): enqueue or publish from any language with one SELECT in your own transaction.
+-- The public SQL API (docs/reference/sql.md): enqueue or publish from any language with one SELECT in your transaction.
 -- Invalid input raises SQLSTATE 22023. Duplicates and conflicts do not raise, so they do not abort the transaction.
 
 -- Enqueue one job. decided is one of:
