@@ -315,7 +315,7 @@ def test_cli_and_console_name_the_task_warn_about_chords_and_show_no_retry_budge
         (group,) = (group for group in app.failures.list().groups if group.task == member.task)
         assert app.plans.preview(Selection()).chord_members == 1
         assert "chord" in run(*shlex.split(group.recover_command)[1:], "--dry-run").err
-        assert "--allow-in-doubt" in group.recover_command
+        assert ok(*shlex.split(group.recover_command)[1:], "-o", "json").json["replay"]["selected"] == 1
         assert member.task in ok("failures").out
         fields = dict(line.split(maxsplit=1) for line in ok("show", group.example).out.splitlines() if " " in line)
         assert (fields["attempts"], fields["deadline"]) == ("-", "-")

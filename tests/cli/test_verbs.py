@@ -9,10 +9,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from starlette.testclient import TestClient
 from tests.support.cli_rig import LOCAL, ok, receiver, run
 from tests.support.commands import COMMANDS
+from tests.support.console_forms import link, press
+from tests.support.console_rig import SAME_ORIGIN
 
 from redrive import InvalidInput, Permanent, Policy, Redrive
+from redrive.console import Console
+from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR
 from redrive.ledger.limits import gates
@@ -54,6 +59,18 @@ def test_recover_by_id_retries_and_replays_only_those_deliveries(app: Redrive) -
     assert (result["retried"], result["replay"]["selected"], result["left_out"], result["newly_dead"]) == (1, 1, 0, 0)
     with pytest.raises(InvalidInput):
         app.recoveries.preview(Selection(DeadLetterFilter(handler="other"), (waiting,)))
+
+
+def test_console_recovers_only_the_selected_rows(app: Redrive) -> None:
+    dead, waiting, other_dead, other_waiting = fail(app, "dead", "waiting", "dead", "waiting")
+    due_times = {job: app.operations.show(job).available_at for job in (waiting, other_waiting)}
+    with TestClient(Console(app), headers=SAME_ORIGIN) as browser:
+        browser.post("/sign-in", data={"token": app.tokens.create("ada", Role.OPERATOR)[0]})
+        press(browser, browser.get(f"/bulk?action=recover&row={dead}&row={waiting}").text, "Recover", reason="fixed")
+        assert [job for job, due_at in due_times.items() if app.operations.show(job).available_at < due_at] == [waiting]
+        preview = browser.get(link(browser.get(f"/deliveries/{other_dead}").text, "Recover"))
+        press(browser, preview.text, "Recover", reason="fixed")
+    assert [replay.selected for replay in app.plans.list()] == [1, 1]
 
 
 def test_recover_of_a_failure_group_keeps_to_its_cause_and_the_selected_tenant(app: Redrive) -> None:

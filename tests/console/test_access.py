@@ -15,7 +15,7 @@ from fastapi import FastAPI
 from starlette.requests import Request
 from starlette.testclient import TestClient
 from tests.support.api_rig import ApiRig
-from tests.support.console_forms import form, link, page_text, press, visible
+from tests.support.console_forms import form, link, page_text, plan_replay, press, visible
 from tests.support.console_rig import HOUR, INVALID, SAME_ORIGIN, SECOND, UNSURE, ConsoleRig, console_rig
 from tests.support.wording import mentions
 
@@ -94,7 +94,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(testbed: ConsoleRig) 
     home, destination = ops.get("/").text, ops.get(f"/destinations/{portal}").text
     testbed.desk.pass_time(12 * HOUR + SECOND)
 
-    action, filled = form(home, "Halt")
+    action, filled = form(home, "Pause replay")
     expired = ops.post(action, data=filled)
     assert expired.status_code == 401
     assert mentions(visible(expired.text), "not signed in", "halt a replay", "not carried out")
@@ -412,8 +412,8 @@ def test_multi_tenant_user_can_switch_tenants(testbed: ConsoleRig) -> None:
     second = two.get(link(first, "zoe")).text
     assert "1 of 1 destination is failing" in visible(second)
     page = two.get(link(second, "bank")).text
-    assert "Plan a replay (8 dead)" in visible(two.get(link(page, "8 open")).text)
-    assert mentions(visible(two.get(link(page, "Plan a replay")).text), "8 dead letters can", "bank")
+    assert "Recover (8 dead)" in visible(two.get(link(page, "8 open")).text)
+    assert mentions(visible(plan_replay(two, page, "Recover</a>")), "8 dead letters can", "bank")
     assert '<input type="hidden" name="tenant" value="zoe">' in page, "what is searched for is zoe's"
     home = two.get(link(page, "Overview")).text
     assert "Paused since" in visible(press(two, home, "Pause bank"))

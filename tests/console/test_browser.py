@@ -106,7 +106,8 @@ def test_operator_replays_dead_letters_end_to_end_in_a_browser(
         ops.press("Overview", "link")
 
         ops.press("12", "link", "#failures td[data-of=dead]")
-        ops.press("Plan a replay (12 dead)", "link")
+        ops.press("Recover (12 dead)", "link")
+        ops.press("Plan a replay", "link")
         ops.fill("canary", "2")
         ops.fill("reason", "new secret")
         ops.press("Request approval to replay 12")
@@ -120,7 +121,7 @@ def test_operator_replays_dead_letters_end_to_end_in_a_browser(
         assert " sent, " in approver_page.inner_text("h1")
 
         ops.press("Replays", "link")
-        ops.press("Halt")
+        ops.press("Pause replay")
         assert "Halted by you" in ops_page.inner_text("h1")
         ops.fill("reason", "it was nothing")
         ops.press("Resume")

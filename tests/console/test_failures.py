@@ -114,7 +114,7 @@ def test_tenant_stuck_behind_its_limit_is_unblocked_with_two_clicks(rig: Console
     assert len(rig.desk.reserve(5, lease_us=600 * SECOND)) == 1
     wait(rig, 60 * SECOND)
     ops = rig.browser(role=Role.OPERATOR)
-    page = ops.get(link(ops.get("/").text, "Unblock")).text
+    page = ops.get(link(ops.get("/").text, "Review")).text
     action, fields = form(page, "Change the limit")
     for invalid in ({"reason": " "}, {"reason": "x", **dict.fromkeys(limit, "many")}):
         refused = ops.post(action, data=fields | invalid)

@@ -19,7 +19,7 @@ from starlette.routing import Mount
 from starlette.testclient import TestClient
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, receiver
-from tests.support.console_forms import BlockedPlans, form, link, page_text, press, visible
+from tests.support.console_forms import BlockedPlans, form, link, page_text, plan_replay, press, visible
 from tests.support.console_rig import (
     BUSY,
     HOUR,
@@ -78,7 +78,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     assert "is paused by" not in visible(destination), "the page itself says so"
     assert mentions(page_text(ops, "/"), "accounting", "paused", "08:01 UTC")
     assert "dead letters 25" in page_text(ops, "/")
-    held = ops.get(link(destination, "Plan a replay")).text
+    held = plan_replay(ops, destination, "Recover</a>")
     assert mentions(visible(held), "Next step: fix", "test accounting")
     assert mentions(visible(held), "25 dead letters can", "accounting", "resume")
     assert "accounting credential_refused 25 · 25 ·" in visible(held), "what would come back is looked at before"
@@ -91,7 +91,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
 
     dead = ops.get(link(home, "25")).text
     assert visible(dead).count("credential_refused") >= 25
-    plan = ops.get(link(dead, "Plan a replay (25 dead)")).text
+    plan = plan_replay(ops, dead, "Recover (25 dead)")
     assert mentions(visible(plan), "25 dead letters can", "accounting")
     requested = press(ops, plan, "Request approval to replay 25", reason="new secret", canary="5")
     assert "someone else must approve" in visible(requested)
@@ -108,7 +108,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     testbed.app.releases.step(testbed.app.plans.list()[0].id)
     assert mentions(page_text(ops, "/audit"), "accounting", "running", "1 of 25", "10/s")
     testbed.work({"accounting": INVALID})
-    halted = press(ops, ops.get("/").text, "Halt")
+    halted = press(ops, ops.get("/").text, "Pause replay")
     assert "Halted by you at" in visible(halted)
     assert "24 not sent" in visible(halted)
     assert "Sent per 10 s" in visible(halted)
@@ -393,7 +393,7 @@ def test_replay_report_links_to_only_its_own_failures(testbed: ConsoleRig) -> No
     for name in ("View failures", "1"):
         page = ops.get(link(report, name)).text
         assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == {failed_id}
-    plan_page = ops.get(link(page, "Plan a replay (1 dead)")).text
+    plan_page = plan_replay(ops, page, "Recover (1 dead)")
     assert f"--redrive {plan.id}" in visible(plan_page), "the same on the command line"
     assert "Replay 1" in visible(plan_page)
 
@@ -742,9 +742,9 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     assert warning in page_text(ops, "/pauses")
     review_page = ops.get(link(page, "Review them")).text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", review_page)) == set(unknown_ids)
-    held = press(ops, review_page, "Hold all matching", reason="asking the bank")
-    assert "Hold all matching" not in held
-    assert "Hold all matching" not in ops.get("/deliveries?state=waiting").text, "that is a pause"
+    held = press(ops, review_page, "Pause all matching", reason="asking the bank")
+    assert "Pause all matching" not in held
+    assert "Pause all matching" not in ops.get("/deliveries?state=waiting").text, "that is a pause"
     assert set(re.findall(r"/deliveries/(dlv_\w+)", held)) == set(unknown_ids)
     page = ops.get(f"/destinations/{bank}").text
     assert "may have taken effect already" not in visible(page), "none of what would go out"
@@ -752,7 +752,7 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     testbed.desk.pass_time(2 * 60 * SECOND)
     assert testbed.work() == len(refused), "those that are safe go out"
     testbed.app.operations.pausing.hold(testbed.publish()[0], reason="another matter", actor="ann")
-    press(ops, held, "Release 3 listed", reason="the bank has none")
+    press(ops, held, "Resume 3 listed", reason="the bank has none")
     assert testbed.work() == 3, "not what somebody has held since"
     testbed.publish()
     testbed.work(UNSURE)
@@ -772,23 +772,23 @@ def test_unknown_outcome_can_be_held_then_released_or_cancelled(testbed: Console
     for delivery_id in (unpaid, paid):
         page = ops.get(f"/deliveries/{delivery_id}").text
         assert "Check with bank" in visible(page)
-        assert mentions(visible(page), "retried automatically", "Hold")
-        action, filled = form(page, "Hold delivery")
+        assert mentions(visible(page), "retried automatically", "Pause")
+        action, filled = form(page, "Pause delivery")
         refused = ops.post(action, data=filled | {"reason": " "})
         assert (refused.status_code, visible(refused.text).count("A reason is required")) == (422, 1)
-        held = press(ops, refused.text, "Hold delivery", reason="asking the bank")
+        held = press(ops, refused.text, "Pause delivery", reason="asking the bank")
         assert mentions(visible(held), "on hold", "not be sent")
         assert mentions(visible(held), "Held by ops", "asking the bank")
     testbed.desk.pass_time(60 * SECOND)
     assert testbed.work() == 0, "nothing sends them"
     cancelled_page = press(ops, held, "Already processed: cancel", reason="Ann found it")
     assert mentions(visible(cancelled_page), "Cancelled by ops", "Ann found it")
-    press(ops, ops.get(f"/deliveries/{unpaid}").text, "Not processed: release hold", reason="Ann has none")
+    press(ops, ops.get(f"/deliveries/{unpaid}").text, "Not processed: resume", reason="Ann has none")
     assert testbed.work() == 1
     assert "Delivered at 08:01" in page_text(ops, f"/deliveries/{unpaid}")
     eve = testbed.browser("eve", Role.VIEWER)
     (waiting_id,) = testbed.publish()
-    assert "Hold delivery" not in eve.get(f"/deliveries/{waiting_id}").text
+    assert "Pause delivery" not in eve.get(f"/deliveries/{waiting_id}").text
 
 
 def test_unknown_outcomes_are_found_behind_a_large_backlog(
@@ -804,7 +804,7 @@ def test_unknown_outcomes_are_found_behind_a_large_backlog(
     ops = testbed.browser("ops", Role.OPERATOR)
     page = ops.get(f"/deliveries?state=waiting&doubt=1&destination={bank}").text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(unknown_ids)
-    press(ops, page, "Hold all matching", reason="asking the bank")
+    press(ops, page, "Pause all matching", reason="asking the bank")
     assert {testbed.app.operations.show(delivery_id).hold for delivery_id in unknown_ids} == {"operator"}
 
 
@@ -832,7 +832,7 @@ def test_bulk_hold_affects_exactly_the_matching_deliveries(
     page = ops.post("/deliveries/hold?state=due&event=lease.paid", data={"reason": "asking the bank"}).text
     assert held() == set(due[2:]), "the newest five"
     assert "may remain" in visible(page)
-    page = press(ops, page, "Hold all matching", reason="asking the bank")
+    page = press(ops, page, "Pause all matching", reason="asking the bank")
     assert held() == set(due), "what is not due yet was not on that tab"
     assert "may remain" not in visible(page)
 
@@ -872,10 +872,10 @@ def test_dead_letter_can_be_discarded_or_replayed_after_review(testbed: ConsoleR
     testbed.work(UNSURE)
     ops = testbed.browser()
     page = ops.get(f"/deliveries/{first}").text
-    discarded_page = press(ops, page, "Already processed: discard", reason="Ann found it", effect="applied")
+    discarded_page = press(ops, page, "Already processed: cancel", reason="Ann found it", effect="applied")
     assert "No: it already took effect" in visible(discarded_page)
     page = ops.get(f"/deliveries/{second}").text
-    plan = press(ops, page, "Not processed: plan a replay", reason="Ann has none", effect="none")
+    plan = press(ops, page, "Not processed: recover", reason="Ann has none", effect="none")
     assert mentions(visible(plan), "1 dead letter can", "bank")
     assert 'value="Ann has none"' in plan
     testbed.destination("portal")
@@ -883,7 +883,9 @@ def test_dead_letter_can_be_discarded_or_replayed_after_review(testbed: ConsoleR
     testbed.work({"portal": INVALID, "bank": OK})
     page = ops.get(f"/deliveries/{refused}").text
     assert mentions(
-        visible(press(ops, page, "Discard", reason="a test", effect="unwanted")), "discarded", "cannot be replayed"
+        visible(press(ops, page, "Cancel permanently", reason="a test", effect="unwanted")),
+        "discarded",
+        "cannot be replayed",
     )
     assert "No open dead letter matches." in page_text(ops, f"/redrives/new?destination={testbed.ids['portal']}")
 
@@ -1395,8 +1397,8 @@ def test_halt_all_replays_button_works_on_the_ledger_unavailable_error_page(
         plan = testbed.app.plans.create(Selection(deliveries=(delivery_id,)), reason="mended", actor="dev")
         testbed.app.releases.start(plan.id)
     ops, eve = testbed.browser("ops", Role.OPERATOR), testbed.browser("eve", Role.VIEWER)
-    assert mentions(page_text(ops, "/audit"), "3 replays", "running", "Halt all")
-    assert "Halt all replays" not in page_text(eve, "/audit")
+    assert mentions(page_text(ops, "/audit"), "3 replays", "running", "Pause all")
+    assert "Pause all replays" not in page_text(eve, "/audit")
 
     def fails(*_: object, **__: object) -> None:
         raise LedgerUnavailable("the ledger did not answer within 5 s")
@@ -1408,8 +1410,8 @@ def test_halt_all_replays_button_works_on_the_ledger_unavailable_error_page(
         assert page.status_code == 503
         assert mentions(visible(page.text), "ledger", "not", "within 5 s")
         assert link(page.text, "Sweeps") == "/sweeps", "in its frame"
-        assert "Halt all replays" not in page_text(eve, "/deliveries", 503)
-    press(ops, page.text, "Halt all replays")
+        assert "Pause all replays" not in page_text(eve, "/deliveries", 503)
+    press(ops, page.text, "Pause all replays")
     assert [(view.state, view.decided_by) for view in testbed.app.plans.list()] == [("halted", "ops")] * 3
     assert link(ops.get("/nothing").text, "Sweeps") == "/sweeps"
 

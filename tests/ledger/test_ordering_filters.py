@@ -118,7 +118,7 @@ def test_console_forms_keep_the_filter(rig: ConsoleRig) -> None:
     page = browser.get("/deliveries", params={"search": f'tenant:acme sequence:"{NAME}"'}).text
     assert [key for key, delivery_id in rig.ids.items() if delivery_id in page] == ["a", "b"]
     assert "<o>" not in page
-    assert "sequence=" in link(page, "Plan a replay")
+    assert "sequence=" in link(page, "Recover")
     bulk_form = page.partition('<form id="bulk"')[2].partition("</form>")[0]
     fields = {
         name: html.unescape(value) for name, value in re.findall(r'hidden" name="(\w+)" value="(.*?)"', bulk_form)

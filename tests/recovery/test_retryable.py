@@ -145,10 +145,10 @@ def test_previews_warn_of_the_last_replay_and_then_give_the_admins_command(
         app.releases.step(plan_id)
         testbed.desk.pass_time(2 * SECOND)
     assert all("--generations 4" in text for text in previews())
-    monkeypatch.setattr("redrive.cli.commands.replay.is_interactive", lambda: True)
-    command = [*shlex.split(app.plans.preview(DEFAULT).admin_command)[1:], "--yes", "--wait", "10ms", "-o", "json"]
+    monkeypatch.setattr("redrive.cli.commands.recover.is_interactive", lambda: True)
+    command = [*shlex.split(app.plans.preview(DEFAULT).admin_command)[1:], "--yes", "-o", "json"]
     assert run(*command, env={"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}).error["code"] == "forbidden"
-    assert run(*command).json["selected"] == count
+    assert run(*command).json["replay"]["selected"] == count
     assert len(app.releases.list_running()) == 1
 
 

@@ -33,6 +33,11 @@ def link(page: str, label: str) -> str:
     return html.unescape(match[1])
 
 
+def plan_replay(client: TestClient, page: str, recover_label: str) -> str:
+    """Follow a link to the recovery preview, and from there return the replay form."""
+    return client.get(link(client.get(link(page, recover_label)).text, "Plan a replay")).text
+
+
 def form(page: str, button: str) -> tuple[str, dict[str, str]]:
     """Return the action URL and field values of the form with this button."""
     for action, inside in re.findall(r'<form[^>]* method="post" action="([^"]*)"[^>]*>(.*?)</form>', page, re.DOTALL):

@@ -73,8 +73,8 @@ REPLAY_BADGES: Final[Mapping[ReplayState, Badge]] = {
 AWAITING_APPROVAL_BADGE: Final = Badge("todo", "warn", "awaiting approval")
 EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
-    ExclusionReason.BATCH_CANCELLED: ("Batch was cancelled", "Discard the dead letters"),
-    ExclusionReason.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
+    ExclusionReason.BATCH_CANCELLED: ("Batch was cancelled", "Cancel the dead letters"),
+    ExclusionReason.NOT_DELIVERED: ("Not delivered", "Recover the delivery instead"),
     ExclusionReason.UNSUBSCRIBED: (
         "Destination does not subscribe to the event type",
         "Change its subscriptions if needed",
@@ -91,7 +91,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "Check with the receiver, then include them",
     ),
     ExclusionReason.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
-    ExclusionReason.DESTINATION_DISABLED: ("Destination is disabled", "Enable the destination"),
+    ExclusionReason.DESTINATION_DISABLED: ("Destination is disabled", "Resume the destination"),
     ExclusionReason.PAUSED: ("Blocked by a pause", "Resume once the problem is fixed"),
     ExclusionReason.GENERATIONS_SPENT: (
         "Already replayed 3 times without success",
@@ -115,7 +115,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ),
     ExclusionReason.DUPLICATE: (
         "Duplicate of a task or job that is replayed once, through another dead letter",
-        "Discard any that remain after that replay",
+        "Cancel any that remain after that replay",
     ),
     ExclusionReason.MAY_BE_QUEUED: (
         "Celery's broker may still deliver the task, so it could run twice",
@@ -123,7 +123,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ),
     ExclusionReason.POSSIBLE_DUPLICATE: (
         "Same name and ID as another replayed Celery task, but a different message",
-        "Discard it, or replay it from its own page if it is separate work",
+        "Cancel it, or recover it from its own page if it is separate work",
     ),
     ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
     ExclusionReason.UNKNOWN_ORIGIN: (

@@ -27,6 +27,7 @@ from redrive.recovery.dead_letters import DiscardPreview
 from redrive.recovery.preview import Selection
 
 _PREVIEW_PATHS: Final = {
+    "recover": "/recover",
     "retry": "/bulk/retry",
     "cancel": "/bulk/cancel",
     "discard": "/bulk/discard",
@@ -51,6 +52,8 @@ def choose(visit: UserContext) -> Response:
                 query[f"accepted_{bound}"] = narrower(time, query.get(f"accepted_{bound}", time))
     if action == "discard":  # an approver must see the same dead letters, even if more arrive
         query.setdefault("until", format_iso(visit.now + 1))
+    elif action == "recover":  # a recovery needs a filter
+        query = query or {"until": format_iso(visit.now + 1)}
     elif action not in ("replay", "export"):
         query["state"] = visit.param("state") or "waiting"
     return visit.redirect(_PREVIEW_PATHS[action], **query)

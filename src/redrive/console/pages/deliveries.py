@@ -45,12 +45,12 @@ _DISPOSITIONS: Final = {
     "cancelled": (Disposition.CANCELLED,),
 }
 _ACTIONS: Final = {
-    "all": ("retry", "replay", "cancel", "discard"),
-    "dead": ("replay", "discard", "export"),
-    "waiting": ("retry", "cancel"),
-    **dict.fromkeys(("due", "held", "running"), ("cancel",)),
+    "all": {"recover": "Recover", "cancel": "Cancel unfinished", "discard": "Cancel dead letters"},
+    "dead": {"recover": "Recover", "discard": "Cancel", "export": "Export"},
+    "waiting": {"recover": "Recover", "cancel": "Cancel"},
+    **{state: {"cancel": "Cancel"} for state in ("due", "held", "running")},
 }
-"""The bulk actions that each tab offers."""
+"""The bulk actions that each tab offers, with their labels."""
 _RESULT_MESSAGES: Final = {
     "retried": "Retry requested: {:,} moved forward.",
     "blocked": "{:,} skipped as paused, held, dead-lettered or waiting for Retry-After.",
@@ -172,7 +172,7 @@ def search(visit: UserContext) -> Response:
         lines=rows,
         filled={name: any(getattr(row, name) for row in rows) for name in DeliveryListRow._fields},
         arguments=load_arguments(visit, [row.id for row in rows if row.handler != WEBHOOK]),
-        actions=_ACTIONS.get(state, ()),
+        actions=_ACTIONS.get(state, {}),
         results=_result_messages(visit),
         next=next_cursor,
         states=STATES,
@@ -183,7 +183,7 @@ def search(visit: UserContext) -> Response:
         query=query,
         q=search_text,
         held=[row.id for row in rows if row.hold == "operator"],
-        # Whether to offer "Hold all matching".
+        # Whether to offer "Pause all matching".
         loose=bool(query)
         and state in ("due", "waiting")
         and (has_more_to_hold or any(row.hold is None for row in rows)),

@@ -44,11 +44,16 @@ class RecoveryChoices(NamedTuple):
     """The preview if the user also includes the dead letters that may have taken effect. None if there are none."""
 
 
+def _query(visit: UserContext) -> dict[str, str]:
+    """Return the parameters that define the selection: filters, or delivery IDs."""
+    return filters.filter_params(visit) | ({"delivery": ids} if (ids := visit.param("delivery")) else {})
+
+
 def _selection(visit: UserContext) -> Selection:
     filters.check_bulk_filters(visit)
-    if not filters.filter_params(visit):
+    if not _query(visit):
         raise InvalidInput("no failures are selected", hint="choose Recover next to a failure on the overview")
-    return Selection(filters.dead_filter(visit), include_retryable=True)
+    return Selection(filters.dead_filter(visit), filters.delivery_ids(visit), include_retryable=True)
 
 
 def _resumes(visit: UserContext) -> bool:
@@ -61,12 +66,14 @@ def _whole_number(text: str | None) -> int | None:
 
 def _fixed_query(visit: UserContext, selection: Selection, selected_at: int) -> dict[str, Any]:
     """Return the parameters that repeat a preview: absolute times, and the time of the selection."""
-    query = filters.filter_params(visit) | filters.absolute_times(selection.filter)
+    query = _query(visit) | filters.absolute_times(selection.filter)
     return {**query, "resume": None if _resumes(visit) else "0", "at": selected_at}
 
 
 def _is_large(visit: UserContext, selection: Selection) -> bool:
     """Return whether the selection has too many matches, or is too slow to search, for one request."""
+    if selection.deliveries:
+        return False
     queries = BoundedQueries(visit.app.ledger, visit.actor)
     return (
         has_more_unfinished(visit.app.ledger, _MAX_SCANNED)
@@ -102,7 +109,7 @@ def show_preview(visit: UserContext) -> Response:
     The ``at`` parameter fixes the time of the selection. A rejected form keeps it, so that failures that keep arriving
     cannot invalidate the next confirmation too.
     """
-    if not filters.filter_params(visit):
+    if not _query(visit):
         return _render(visit, "empty")
     require_permission(visit.actor, Role.OPERATOR, "recover deliveries")
     selection, requested_at = _selection(visit), _whole_number(visit.param("at"))
@@ -123,6 +130,8 @@ def show_preview(visit: UserContext) -> Response:
 
 def _describe_filters(query: Mapping[str, str]) -> list[tuple[str, str]]:
     """Return (label, value) for each filter that tells the user which failure is selected."""
+    if "," in query.get("delivery", ""):
+        return [("selected deliveries", str(query["delivery"].count(",") + 1))]
     values = {name: text for name, text in query.items() if text != ABSENT or name not in ("error", "location")}
     if (category := values.pop("category", None)) and not values.keys() & {"error", "status"}:
         values["last error"] = category.replace("_", " ")
@@ -130,7 +139,7 @@ def _describe_filters(query: Mapping[str, str]) -> list[tuple[str, str]]:
 
 
 def _render(visit: UserContext, step: str, **variables: Any) -> Response:
-    query = filters.filter_params(visit)
+    query = _query(visit)
     return visit.page(
         "recover.html",
         "home",
@@ -171,7 +180,10 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
             order_warnings=replay.order_warnings,
             chord_members=widest.replay.chord_members,
         ),
-        options=[*options(visit, filters.filter_params(visit)), *(["--include-retryable"] if replay.retryable else [])],
+        options=[
+            *(selection.deliveries or options(visit, _query(visit))),
+            *(["--include-retryable"] if replay.retryable else []),
+        ],
     )
 
 
@@ -220,7 +232,7 @@ def _redirect_to_result(visit: UserContext, result: RecoveryReport) -> Response:
     values = (result.retried, len(result.lifted), len(result.breakers), result.left_out, result.newly_dead)
     counts: Mapping[str, int | None] = {name: value or None for name, value in zip(_RESULT_COUNTS, values, strict=True)}
     replay_id = result.replay and result.replay.id
-    return visit.redirect("/recover/result", **filters.filter_params(visit), **counts, replay=replay_id)
+    return visit.redirect("/recover/result", **_query(visit), **counts, replay=replay_id)
 
 
 def show_result(visit: UserContext) -> Response:

@@ -174,7 +174,9 @@ class _Survey:
         for group in groups:
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
-                describe = partial(wording.failing, group.subject, group.cause, group.recover_command)
+                describe = partial(
+                    wording.failing, group.subject, group.cause, group.recover_command, is_imported=group.is_imported
+                )
                 severity, scope = (
                     WARNING if self._is_paused(group) else INCIDENT,
                     CauseScope(group.kind.value, group.name, group.tenant),

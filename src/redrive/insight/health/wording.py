@@ -230,8 +230,9 @@ def _arguments(destination: UnusableDestination) -> str:
     return f"{shlex.quote(destination.name)} --tenant {shlex.quote(destination.tenant)}"
 
 
-def failing(subject: str, cause: str, command: str | None) -> Wording:
-    return Wording(f"{subject} {cause}", "fix the cause, then recover the deliveries", command)
+def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:
+    check = " and check that a second run is safe" if is_imported else ""
+    return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
 
 
 def dead_letters(count: Count, tenant: str | None) -> Wording:
