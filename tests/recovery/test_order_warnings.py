@@ -36,7 +36,7 @@ def test_cancel_names_the_command_that_withdraws_replayed_work(rig):
     rig.replay()
     output = cli(rig, "delivery cancel --sequence 'acct 1' --reason test --yes")
     assert "3 matching dead letters" in output
-    cli(rig, re.search(r"dead discard .* --reason", output)[0] + " test --yes")
+    cli(rig, re.search(r"cancel --dead .* --reason", output)[0] + " test --yes")
     assert rig.drain() == []
 
 
@@ -75,8 +75,8 @@ def test_halted_replay_names_the_way_to_keep_the_order(rig):
     rig.app.releases.halt(replay, reason="test")
     rig.enqueue(3, sequence="s")
     output = cli(rig, f"replay report {replay}")
-    assert output.index("order:") < output.index("replay resume")
-    assert "1 delivery would be replayed" in cli(rig, re.search(r"first: redrive (.*) --reason", output)[1])
+    assert output.index("order:") < output.index("redrive resume")
+    assert "1 delivery would be replayed" in cli(rig, re.search(r"again: redrive (.*) --reason", output)[1])
     rig.app.plans.create(Selection(DeadLetterFilter(redrive=replay)), reason="fixed", start=True, attended=True)
     rig.app.releases.resume(replay, reason="fixed")
     assert rig.drain() == [0, 1, 2, 3]

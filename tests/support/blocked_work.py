@@ -97,12 +97,12 @@ class World:
 
     def execute(self, arguments):
         """Run a printed command. The only additions make it end, and answer its question."""
-        if "replay" in arguments:
+        if "recover" in arguments and "--reason" in arguments:
             self.step_replays()
             self.rig.ids["fixed"] = self.destination
             self.rig.tested("fixed", "ada")  # without a terminal, a second replay needs evidence of a fix
-            result = run(*arguments, "--yes", "--wait", "10ms")
-            assert result.code == 8, result  # started, and left to the workers
+            result = run(*arguments, "--yes")
+            assert result.code == 0, result
             self.step_replays()
             return
         is_worker = "up" in arguments or ("worker" in arguments and "interrupt" not in arguments)

@@ -305,7 +305,8 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
     output.line(verbatim(f"{view.id}  {_subject_and_destination(view, names)}{labels}", "dim"))
     print_timeline(session, view.id, history)
     last_attempt = next((entry.facts for entry in reversed(history) if entry.kind == "attempt"), {})
-    if hint := missing_message_hint(view.handler, last_attempt.get("error"), last_attempt.get("message")):
+    error, message, category = map(last_attempt.get, ("error", "message", "category"))
+    if hint := missing_message_hint(view.handler, error, message, category):
         output.note(hint)
     return 0
 

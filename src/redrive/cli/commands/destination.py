@@ -303,7 +303,7 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
         )
     if session.out.is_table:
         session.out.line(f"{destination.name} is disabled; {plural(count, 'delivery')} held")
-        undo_command = f"redrive resume --destination {_command_arguments(destination)} --reason over"
+        undo_command = f"redrive resume --destination {_command_arguments(destination)} --reason over --yes"
         session.out.note(f"held deliveries can still expire. Undo with: {undo_command}")
     else:
         session.out.document({"destination_id": destination.destination_id, "enabled": False, "held": count})

@@ -98,7 +98,8 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
         "failure": f"{group.subject} {group.cause}",
         "id": group.id,
         "state": failure_state(group) + ("; other deliveries succeeded meanwhile" if group.partial else ""),
-        "message": group.message or missing_message_hint(group.handler or "", group.error, group.message),
+        "message": group.message
+        or missing_message_hint(group.handler or "", group.error, group.message, group.category),
         "backlog": failure_backlog(group),
         "tenants": f"{tenants} and {unlisted:,} more" if unlisted else tenants,
         "first seen": format_time(group.first_seen_at, now),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -26,9 +27,13 @@ from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import is_id
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import Count, PauseView
+
+if TYPE_CHECKING:
+    from redrive.webhooks.destinations import Destination
 
 Subject = Annotated[
     str | None, typer.Argument(help="Delivery (dlv_...) or replay (rdr_...); omit to select a scope", metavar="[ID]")
@@ -168,8 +173,7 @@ def _confirm_other_action(
 
     gate = resolve_gates(session, options)[0]
     try:
-        is_webhook = gate.kind is GateKind.DESTINATION and gate.name.startswith("dst_")
-        if is_webhook and not (webhook := session.backend().destinations.get(gate.name)).enabled:
+        if webhook := _find_disabled_destination(session, gate):
             change = f"enable the disabled destination {webhook.name} ({webhook.disabled_why})"
             action = partial(destination.enable, session, gate.name, reason)
         else:
@@ -181,6 +185,14 @@ def _confirm_other_action(
     except (Forbidden, NotConfirmed, NotFound):
         raise not_paused from None
     return action
+
+
+def _find_disabled_destination(session: CliSession, gate: Gate) -> Destination | None:
+    if gate.kind is GateKind.DESTINATION and is_id(gate.name):
+        with suppress(NotFound):
+            webhook = session.backend().destinations.get(gate.name)
+            return None if webhook.enabled else webhook
+    return None
 
 
 def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry_run: bool) -> int:
@@ -206,6 +218,8 @@ def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry
         return 0
     names = session.operations.naming.labels()
     session.out.line(f"{gate_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
+    if _find_disabled_destination(session, gate):
+        session.out.warn("the destination is still disabled; to enable it, repeat this command")
     if ambiguous is None or ambiguous.count or ambiguous.more:
         _report_ambiguous(session, gate, ambiguous, "will now be retried")
     active_pauses = pausing.active_pauses().pauses

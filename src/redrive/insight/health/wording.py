@@ -215,7 +215,7 @@ def disabled(destination: UnusableDestination, now: int) -> Wording:
         summary += f"; next trial delivery {format_time(destination.probe_at, now)}"
         command = f"redrive recover --destination {destination.destination_id} --resume --reason fixed"
         return Wording(summary, "fix the receiver, then enable it and send its failed deliveries first", command)
-    return Wording(summary, "resume it", f"redrive resume --destination {_arguments(destination)} --reason fixed")
+    return Wording(summary, "resume it", f"redrive resume --destination {_arguments(destination)} --reason fixed --yes")
 
 
 def secrets_expired(destination: UnusableDestination, expired_at: int) -> Wording:
