@@ -79,6 +79,7 @@ def round_trips(rig: Rig) -> Figures:
             app.batch(members, on_success=callback, key=key, tenant=tenant, connection=connection, allow_unknown=True)
 
         def count_trips(call: Callable[[str], None], key: str) -> int:
+            time.sleep(0.01)  # above 100 calls per second, the proxy would also count background notifications
             with connection.transaction():
                 before = proxy.counters.round_trips
                 call(key)

@@ -19,8 +19,9 @@ INTERVAL_S = 5
 WARM_UP_ROUNDS = 3
 EVENTS_PER_TRANSACTION = 10
 BLOCKED_TENANTS = 300
-HEALTHY_WEBHOOKS = 50
-HEALTHY_RATE = 25
+HEALTHY_WEBHOOKS = 330
+"""About 10 s of traffic, so that every run includes the periodic statistics."""
+HEALTHY_RATE = 33
 
 
 def burst(rig: Rig, sender: type[WebhookQueue]) -> Figures:
