@@ -11,7 +11,8 @@ from benchmarks.saas.rig import Rig, tenant_name
 from benchmarks.scenario import Figures
 from benchmarks.support.measure import Meter
 
-SETTLE_S = 5
+SETTLE_S = 20
+"""Long enough for the one survey of the backlog that follows the last job."""
 IDLE_S = 30
 OPEN_BATCHES = (30, 300)
 

@@ -42,9 +42,9 @@ import os
 {create_app}
 
 @app.task(name="job_0")
-def job(n: int) -> None: ...
+def job(n: {annotation}) -> None: ...
 
-job.{enqueue}(1)
+job.{enqueue}({argument})
 os._exit(0)
 """
 
@@ -104,7 +104,7 @@ def _children_cpu_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def cold_start(rig: Rig) -> Figures:
+def cold_start(rig: Rig, annotation: str, argument: str) -> Figures:
     """Time new processes that import a library, define a task and enqueue it. The first round compiles bytecode."""
     samples: defaultdict[str, list[float]] = defaultdict(list)
     with RedriveQueue.open(rig) as ledger, CeleryQueue.open(rig) as broker, Redis.from_url(broker.local_url) as redis:
@@ -113,7 +113,10 @@ def cold_start(rig: Rig) -> Figures:
             ("celery", f"from celery import Celery; app = Celery(broker={broker.url!r})", "delay"),
         ]
         for name, create_app, enqueue in libraries * (1 + COLD_STARTS):
-            command = [sys.executable, "-c", COLD_PROGRAM.format(create_app=create_app, enqueue=enqueue)]
+            program = COLD_PROGRAM.format(
+                create_app=create_app, enqueue=enqueue, annotation=annotation, argument=argument
+            )
+            command = [sys.executable, "-c", program]
             started_at, cpu_s = time.monotonic(), _children_cpu_s()
             # Without a pipe, a wait with a timeout would only check for the exit every 50 ms.
             subprocess.run(command, cwd=rig.context.folder, check=True, timeout=TIMEOUT_S, stdout=subprocess.PIPE)

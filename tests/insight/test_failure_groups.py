@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import threading
 from collections.abc import Iterator
@@ -28,6 +29,7 @@ from redrive.insight.metrics import parse_metrics
 from redrive.insight.overview import Overview
 from redrive.insight.situation import HealthLevel, OverallStatus
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.runtime.failure_counter import IDLE_RECHECK_US, FailureCounter
 
 FATAL = replace(BUG, kind=OutcomeKind.PERMANENT)
 
@@ -364,3 +366,21 @@ def test_new_failure_is_added_to_the_snapshot_between_full_counts(
     report = rig.app.failures.list()
     assert (report.as_of_at, report.total, report.active) == (counted_at, 2, 2)
     assert [(group.name, group.dead, group.more) for group in report.groups] == [("mail", 10, True), ("job", 6, False)]
+
+
+@pytest.mark.parametrize("trigger", ["on_outcomes", "on_new_work", "time"])
+def test_idle_worker_surveys_a_small_backlog_again_only_after_activity_or_a_long_wait(rig, monkeypatch, trigger):
+    def has_snapshot_after(duration_us):
+        wait(rig, duration_us)
+        asyncio.run(counter.run_once())
+        return rig.app.failures.list().complete
+
+    monkeypatch.setattr(snapshot, "LIVE_LIMITS", snapshot.LIVE_LIMITS._replace(failed=4))
+    counter = FailureCounter(rig.app.ledger, every_s=5)
+    asyncio.run(counter.run_once())
+    work(rig, FATAL, 6)
+    assert not has_snapshot_after(11 * SECOND)
+    if trigger != "time":
+        getattr(counter, trigger)()
+    assert has_snapshot_after(IDLE_RECHECK_US if trigger == "time" else SECOND)
+    assert has_snapshot_after(120 * SECOND), "a snapshot is renewed without activity"

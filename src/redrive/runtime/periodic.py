@@ -25,6 +25,7 @@ from redrive.ledger.stats.load import has_cleanup_worker
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.runtime.batch_watcher import BatchWatcher
+from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
@@ -92,7 +93,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         _Erasures(app),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
-        FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger), reuse=True)),
+        FailureCounter(ledger, FAILURES_INTERVAL_S),
     ]
 
 
@@ -189,13 +190,6 @@ def _housekeeping(function: Callable[[threading.Event], object]) -> Callable[[],
         await in_thread(function, reuse=True)()
 
     return run
-
-
-def _count_failures(ledger: Ledger, stop: threading.Event) -> None:
-    """Store the current failures for readers, if the backlog is large."""
-    from redrive.insight.failures.snapshot import refresh_snapshot
-
-    refresh_snapshot(ledger, stop)
 
 
 class _Schedules(Duty):

@@ -132,16 +132,17 @@ class _Stopped(Exception):
     """The worker is shutting down."""
 
 
-def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
+def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> bool:
     """Store a snapshot if the backlog is too large for readers to survey, and delete it otherwise.
 
-    One worker at a time does this, in short transactions, so that it holds no old database snapshot.
+    One worker at a time does this, in short transactions, so that it holds no old database snapshot. Returns whether
+    the backlog is known to need no snapshot.
     """
     threshold = min(LIVE_LIMITS)
     if not ledger.peek_sync(lambda tx: tx.rows(sql("failure_snapshot_needed"), (threshold,)))[0][0]:
-        return
+        return True
     if not try_acquire_turn(ledger, _JOB, INTERVAL_S):
-        return
+        return False
 
     def read(query: Callable[[Tx], T]) -> T:
         def run(tx: Tx) -> T:
@@ -159,10 +160,12 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
         if is_small or (sample := survey_failures(read, now, LIVE_LIMITS).report).complete:
             if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
                 ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
-        elif try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
+            return True
+        if try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
             _store_snapshot(ledger, read, now)
         else:
             _add_new_groups(ledger, sample)
+    return False
 
 
 def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
