@@ -1,4 +1,7 @@
-"""Drain and enqueue rates of the working tree against the last release, at default settings."""
+"""Drain and enqueue rates of the working tree against the last release, at default settings.
+
+The versions alternate in rounds of about two seconds, because a virtual machine's speed drifts between longer runs.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import compileall
 import io
 import json
 import os
+import select
 import subprocess
 import sys
 from functools import partial
@@ -16,7 +20,7 @@ from benchmarks.scenario import DATABASES, ROOT, Context, Figures, Row, RunFaile
 from benchmarks.support.worker_command import TIMEOUT_S, environment
 
 RELEASE, RELEASE_COMMIT = "0.6.0", "4315c5d64f24b36932e43e307f62411a5eb89cd7"
-JOBS = 12_000
+JOBS = 3_000
 TITLES = {
     "drain": "no-op jobs",
     "failures": "failing jobs",
@@ -26,23 +30,43 @@ TITLES = {
 }
 
 
-def extract_release(context: Context) -> Context:
-    archive = subprocess.check_output(["git", "archive", "--format=zip", "-0", RELEASE_COMMIT, "src"], cwd=ROOT)
-    ZipFile(io.BytesIO(archive)).extractall(context.folder)
-    for checkout in (ROOT, context.folder):
-        compileall.compile_dir(checkout / "src", quiet=1)
-    return context
+class Versions:
+    """One long-lived process and ledger for each version and database."""
 
+    def __init__(self, context: Context) -> None:
+        archive = subprocess.check_output(["git", "archive", "--format=zip", "-0", RELEASE_COMMIT, "src"], cwd=ROOT)
+        ZipFile(io.BytesIO(archive)).extractall(context.folder)
+        self._context = context
+        self._sources = {"current": ROOT / "src", "release": context.folder / "src"}
+        self._children: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
+        for source in self._sources.values():
+            compileall.compile_dir(source, quiet=1)
 
-def measure(database: str, version: str, context: Context) -> Figures:
-    source = (context.folder if version == "release" else ROOT) / "src"
-    with context.ledger_url(database) as url:
+    def measure(self, database: str, version: str) -> Figures:
+        if (database, version) not in self._children:
+            self._children[database, version] = self._start(database, version)
+        child, source = self._children[database, version], self._sources[version]
+        assert child.stdin is not None
+        assert child.stdout is not None
+        child.stdin.write(b"\n")
+        if not select.select([child.stdout], [], [], TIMEOUT_S)[0]:
+            raise RunFailed(f"a round took over {TIMEOUT_S} s")
+        figures = json.loads(child.stdout.readline())
+        if not Path(figures["module"]).is_relative_to(source):
+            raise RunFailed(f"redrive was imported from {figures['module']} instead of {source}")
+        return figures
+
+    def _start(self, database: str, version: str) -> subprocess.Popen[bytes]:
+        context = self._context
+        url = context.stack.enter_context(context.ledger_url(database))
         command = [sys.executable, "-m", "benchmarks.release.child", url, str(context.scaled(JOBS))]
-        env = environment(PYTHONPATH=f"{source}{os.pathsep}{ROOT}")
-        figures = json.loads(subprocess.check_output(command, env=env, cwd=context.folder, timeout=TIMEOUT_S))
-    if not Path(figures["module"]).is_relative_to(source):
-        raise RunFailed(f"redrive was imported from {figures['module']} instead of {source}")
-    return figures
+        env = environment(PYTHONPATH=f"{self._sources[version]}{os.pathsep}{ROOT}")
+        child = subprocess.Popen(
+            command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, cwd=context.folder
+        )
+        context.stack.enter_context(child)
+        context.stack.callback(child.kill)
+        return child
 
 
 SCENARIO = Scenario(
@@ -60,10 +84,10 @@ SCENARIO = Scenario(
         for figure, title in TITLES.items()
     ],
     workloads={
-        f"{database}_{version}": partial(measure, database, version)
+        f"{database}_{version}": partial(Versions.measure, database=database, version=version)
         for database in DATABASES
         for version in ("current", "release")
     },
-    setup=extract_release,
-    runs=7,
+    setup=Versions,
+    runs=25,
 )
