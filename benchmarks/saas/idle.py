@@ -25,6 +25,14 @@ def _open_batches(queue: RedriveQueue, count: int) -> None:
             app.batch(members, on_success=queue.spec(0, tenant=tenant), tenant=tenant, allow_unknown=True)
 
 
+def _table_reads(queue: PostgresQueue) -> int:
+    """Count page reads except those of system catalogs, which a connection reads in bursts to plan its statements."""
+    ((count,),) = queue.admin.execute(
+        "SELECT sum(heap_blks_hit + heap_blks_read) + sum(idx_blks_hit + idx_blks_read) FROM pg_statio_user_tables"
+    )
+    return int(count)
+
+
 def idle(rig: Rig) -> Figures:
     """Measure idle workers side by side, each on its own database. Each runs one job before and one afterwards."""
     duration_s = rig.context.scaled(IDLE_S, minimum=5)
@@ -46,12 +54,14 @@ def idle(rig: Rig) -> Figures:
 
         for meter in meters.values():
             meter.start()
+        reads_before = {name: _table_reads(queue) for name, queue in queues.items()}
         cpu_before_s = {name: worker.cpu_s() for name, worker in workers.items()}
         time.sleep(duration_s)
         figures: Figures = {}
         for name, worker in workers.items():
             cpu_ms, cost = (worker.cpu_s() - cpu_before_s[name]) * 1000, meters[name].stop()
             totals = {"cpu_ms": cpu_ms, "page_reads": cost.page_reads, "statements": cost.statements}
+            totals["table_reads"] = _table_reads(queues[name]) - reads_before[name]
             figures |= {f"{name}_{key}": total * 60 / duration_s for key, total in totals.items()}
 
         for name, queue in queues.items():

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 
 WATCH_S: Final = 5.0
 """Seconds for which transactions are watched. By then, the workers' own polls are as frequent as the checks."""
+BUSY_INTERVAL_S: Final = 0.05
+"""Seconds between checks while transactions keep arriving. Most are announced sooner, by a later one's own NOTIFY."""
 _BACKOFF: Final = 0.1
 """The time between two checks, as a fraction of the time since the last enqueue."""
 
@@ -38,6 +40,7 @@ class CommitWatch:
         self._clock = clock
         self._added_at = 0.0
         self._has_additions = False
+        self._restarted_at = float("-inf")
         self._watched: OpenTransactions | None = None
 
     def add(self) -> bool:
@@ -51,7 +54,7 @@ class CommitWatch:
     def delay_s(self) -> float | None:
         """Return the seconds to wait before the next check, or None if none is needed."""
         if self._has_additions:
-            return 0.0
+            return max(0.0, self._restarted_at + BUSY_INTERVAL_S - self._clock())
         age_s = self._clock() - self._added_at
         return age_s * _BACKOFF if self._watched is not None and self._watched.remaining and age_s < WATCH_S else None
 
@@ -65,5 +68,6 @@ class CommitWatch:
         previous, self._watched = self._watched, None
         if self._has_additions:
             self._has_additions, previous = False, None
+            self._restarted_at = self._clock()
         self._watched = self._notify_ended(previous)
         return self._watched != previous
