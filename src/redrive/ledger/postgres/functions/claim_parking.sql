@@ -185,7 +185,7 @@ END
 $$;
 
 -- Move a flow's first parked deliveries that expire after expires_after to the ready queue, and return their number.
-CREATE OR REPLACE FUNCTION {schema}.unpark_1(f {schema}.parked_flow, amount int, expires_after bigint) RETURNS int
+CREATE OR REPLACE FUNCTION {schema}.unpark_1(f record, amount int, expires_after bigint) RETURNS int
 LANGUAGE plpgsql AS $$
 DECLARE
   places constant tid[] := ARRAY(
@@ -203,7 +203,7 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_1(of_lane int, flows bigint[], quotas int[], now_us bigint)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-  f     {schema}.parked_flow;
+  f     record;
   quota int;
 BEGIN
   FOR f IN SELECT x.* FROM {schema}.parked_flow x WHERE x.flow = ANY (flows) AND x.lane + 0 = of_lane LOOP
@@ -222,7 +222,7 @@ CREATE OR REPLACE FUNCTION {schema}.check_parked_1(of_routes bigint[], now_us bi
 LANGUAGE plpgsql AS $$
 DECLARE
   targets bigint[];
-  f       {schema}.parked_flow;
+  f       record;
   head    bigint;
   wait    record;
 BEGIN

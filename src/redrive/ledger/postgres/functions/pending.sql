@@ -13,6 +13,8 @@ DECLARE
                  json_populate_record(NULL::{schema}.delivery_kind, (part ->> 'kinds')::json -> 0);
   of_key       constant bytea := decode(part #>> '{merge, key_id}', 'hex');
   merge_mode   constant text := part #>> '{merge, mode}';
+  started_at   constant timestamptz := clock_timestamp();
+  has_waited   boolean;
   key_row      record;
   job          record;
   stored       record;
@@ -29,6 +31,7 @@ DECLARE
   successor    jsonb;
 BEGIN
   {statement pending_key_lock(of_key)} INTO key_row;
+  has_waited := clock_timestamp() - started_at > interval '2 ms';
   {statement pending_clock(draft.handler, draft.tenant)} INTO now_us, pauses;
   FOREACH job_seq IN ARRAY key_row.seq || translate(key_row.earlier, '[]', '{}')::bigint[] LOOP
     CONTINUE WHEN job_seq = 0;
@@ -42,6 +45,10 @@ BEGIN
     END IF;
     CONTINUE WHEN NOT job.is_blocked AND job.due_at <= now_us
       AND {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
+    IF has_waited AND job.due_at <= now_us THEN
+      -- Claims skip locked rows. Leave a gap, or producers that queue for this key would keep its job from starting.
+      PERFORM pg_sleep(0.01);
+    END IF;
     PERFORM FROM ({statement pending_job_lock(job_seq)}) locked;
     CONTINUE WHEN NOT FOUND;
     IF job.is_blocked THEN
