@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
@@ -17,6 +18,7 @@ from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
+from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
@@ -70,8 +72,13 @@ else:
     limit_settings = DeferredModule("redrive.config.limits")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
+_RETENTION_NOTE = (
+    "the new ledger keeps every delivery unless you set retention, for example to "
+    '{"delivered": "30d", "no_op": "30d", "cancelled": "30d", "dead": "90d"}'
+)
 
 
+@constructor_reports_wrong_types
 class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
@@ -159,7 +166,9 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
             None if limits is None else limit_settings.validate_limits(limits)
         )
         self.recovery = RecoveryRules.parse(recovery or {})
-        self._address_policy = address_policy
+        self._address_policy: AddressPolicy | None = None
+        if address_policy is not None:
+            self.address_policy = address_policy
         self.check_schemas = check_schemas
         self._schema_catalog: DestinationCache | None = None
         self._cleanup_policies: CleanupPolicies | None = None
@@ -198,6 +207,10 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:
         """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""
         self._default_retention = rules, 0 if since is None else utc_us(since)
+
+    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
+        if self._retention is None and self._default_retention is None:
+            (progress or logging.getLogger("redrive.ledger").info)(_RETENTION_NOTE)
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child, including the cache of event schemas."""
@@ -246,6 +259,10 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     @address_policy.setter
     def address_policy(self, allowed: AddressPolicy) -> None:
         """Set the SSRF policy. Running workers keep the policy that they started with."""
+        from redrive.webhooks.guard import AddressPolicy
+
+        if allowed is not None:
+            require_type(allowed, AddressPolicy, "address_policy")
         self._address_policy = allowed
 
     @property

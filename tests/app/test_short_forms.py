@@ -13,9 +13,10 @@ from uuid import UUID
 
 import pytest
 from pydantic import BaseModel, SecretStr
+from tests.support.cli_rig import ok
 from tests.support.console_rig import INVALID, console_rig
 
-from redrive import ConfigError, Conflict, Event, InvalidInput, PayloadInvalid, Policy, Redrive
+from redrive import ConfigError, Conflict, Event, InvalidInput, PayloadInvalid, Permanent, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -162,3 +163,26 @@ def test_recover_finds_a_destination_by_its_name(tmp_path):
         rig.work(INVALID)
         assert len(rig.app.dead_letters.list(destination="crm")) == 1
         assert rig.app.recover(destination="crm", reason="fixed").replay is not None
+
+
+@pytest.mark.parametrize("retention", [None, {"delivered": "30d"}])
+def test_creating_a_ledger_reports_once_that_retention_is_off(tmp_path, retention):
+    lines = []
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db", retention=retention) as app:
+        app.init(progress=lines.append)
+        app.init(progress=lines.append)
+        assert sum("retention" in line for line in lines) == (app.retention is None) == (retention is None)
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+def test_permanent_failure_shows_its_reason_or_the_setting_that_stores_it(app, is_stored):
+    @app.task(name="bill", store_error_message=is_stored)
+    def bill():
+        raise Permanent("account is frozen")
+
+    job = bill.enqueue()
+    app.run(burst=True)
+    for subject in (("show", job.id), ("failures", app.failures.list().groups[0].id)):
+        result = ok(*subject, "--ledger", app.url)
+        assert ("frozen" in result.out) is is_stored
+        assert ("store_error_message" in result.out + result.err) is not is_stored

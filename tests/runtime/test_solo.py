@@ -395,7 +395,27 @@ def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_wo
     with kill_on_exit(shop.worker("--burst")) as worker:
         assert worker.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("waiting", 1): 3, ("delivered", 1): 900}
-    assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(3 if children else 2,)], "it, a child, and the lost"
+    assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "this worker and the lost one"
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite")
+def test_no_isolated_process_starts_until_the_paused_handler_is_resumed(shop: Shop) -> None:
+    shop.enqueue([{"n": 1, "s": 0}])
+    simulate_lost_worker(shop)
+    asyncio.run(shop.app.ledger.reap(100, [0.5], [("job", 1)]))
+    pausing, handler = shop.app.operations.pausing, Gate(GateKind.HANDLER, "job")
+    pausing.pause(handler, reason="it hangs")
+    with kill_on_exit(shop.worker("--burst")) as worker:
+        assert worker.wait(DEADLINE_S * 2) == 0
+    assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "this worker and the lost one"
+    with kill_on_exit(shop.worker()) as worker:
+        wait_until(lambda: any(listed.pid == worker.pid for listed in shop.app.operations.workers()))
+        pausing.resume(handler, reason="fixed")
+        wait_until(lambda: shop.ended() == {("delivered", 2): 1})
+        worker.terminate()
+        assert worker.wait(DEADLINE_S) == 0
+    assert [pid == worker.pid for _, pid, _ in shop.calls()] == [False]
 
 
 @pytest.mark.full

@@ -325,8 +325,8 @@ def errors() -> None:
 
 
 # What must be an error: mypy reports an ignore that is not needed.
-app.enqueue("invoice", {"amount": 1})  # type: ignore[call-arg]
-app.publish("order.paid", {})  # type: ignore[call-arg]
+app.enqueue("invoice", {"amount": 1}, kye=1)  # type: ignore[call-arg]
+app.publish("order.paid")  # type: ignore[call-arg]
 app.handler("x")("not a function")  # type: ignore[type-var]
 app.schedule("x", every="1h", timeuot=5)(report)  # type: ignore[call-arg]
 app.handler("x", outcomes={ValueError: "dead"})  # type: ignore[dict-item]

@@ -25,6 +25,7 @@ from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
 from redrive.errors import Forbidden
+from redrive.process.argument_types import reports_wrong_types
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -122,7 +123,7 @@ def operation(
             return method(*args, **kwargs)
 
         vars(authorized)["operation"] = declaration
-        return authorized
+        return reports_wrong_types(authorized)
 
     return decorate
 

@@ -44,6 +44,7 @@ from redrive.errors import (
     RedriveError,
     Unauthenticated,
 )
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.process.dry_run import dry_run
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ _MIB: Final = 1024 * 1024
 _HEADERS: Final = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
 
 
+@constructor_reports_wrong_types
 class Api:
     """The REST API as an ASGI application. Serve it alone, or mount it under any path of another application.
 

@@ -10,6 +10,7 @@ from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.operations.batches import Batches
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
 
@@ -25,7 +26,7 @@ class RemoteBatches(RemoteService):
     cancel = remote(Batches.cancel)
 
 
-class RemoteBatch:
+class RemoteBatch(ReportsWrongTypes):
     """Blocking client for one :class:`~redrive.Batch`, which documents the attributes and arguments."""
 
     def __init__(

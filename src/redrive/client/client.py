@@ -23,6 +23,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
 from redrive.runtime.recover_entry import RecoverMixin
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
 
 
+@constructor_reports_wrong_types
 class Client(EraseTenantMixin, RecoverMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 

@@ -17,6 +17,7 @@ from redrive.domain.key_json import write_key
 from redrive.domain.values import check_label, duration_us, long_duration_us, tenant_name
 from redrive.endpoints.records import Endpoint
 from redrive.endpoints.service import Endpoints
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.webhooks.secrets import SecretUnavailable
 
 P = ParamSpec("P")
@@ -74,7 +75,7 @@ def _encode(name: str, value: Any) -> Any:
     return dict(value) if isinstance(value, Mapping) else value
 
 
-class RemoteEndpoints:
+class RemoteEndpoints(ReportsWrongTypes):
     """Blocking client for :class:`~redrive.endpoints.service.Endpoints`, which documents the arguments.
 
     ``create``, ``remove``, ``rotate_secret``, ``send_example`` and ``resend`` are not repeated if the response is

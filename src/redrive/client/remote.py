@@ -13,12 +13,13 @@ from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.gates import Rate
 from redrive.domain.values import check_label
+from redrive.process.argument_types import ReportsWrongTypes
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class RemoteService:
+class RemoteService(ReportsWrongTypes):
     """Base of the clients of one service."""
 
     def __init__(self, http: Http) -> None:

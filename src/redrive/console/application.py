@@ -50,6 +50,7 @@ from redrive.console.pages import (
 from redrive.console.request_context import SEEN_FIELD_PREFIX, THEME_COOKIE, THEMES, RequestContext, UserContext, assets
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
+from redrive.process.argument_types import constructor_reports_wrong_types
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -194,6 +195,7 @@ _PREVIEWS: Final[frozenset[Page]] = frozenset(
 )
 
 
+@constructor_reports_wrong_types
 class Console:
     """The operator console, an ASGI application that runs on its own or mounted at any path.
 

@@ -159,6 +159,8 @@ class Limit:
     when_full: WhenFull = WhenFull.REFUSE
 
     def __post_init__(self) -> None:
+        if not isinstance(self.rate, Rate | None):
+            raise InvalidInput("rate must be a Rate", param="rate", hint='for example Rate.parse("10/s")')
         if self.burst is not None and self.rate is None:
             raise InvalidInput("burst requires a rate", param="burst", hint="set a rate, or remove burst")
         for name, maximum in (("burst", MAX_TOKENS), ("concurrency", MAX_CONCURRENCY), ("max_waiting", 10**9)):

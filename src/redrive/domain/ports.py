@@ -13,6 +13,8 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
 
+ISOLATED_SUFFIX: Final = "_solo"
+"""The end of the name under which an isolated process registers as a worker."""
 LIVE_US: Final = 120_000_000
 """A worker is considered live for this many microseconds after its last heartbeat."""
 

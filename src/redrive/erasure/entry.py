@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us, tenant_name
+from redrive.process.argument_types import ReportsWrongTypes
 
 if TYPE_CHECKING:
     from redrive.erasure.records import TenantErasure
@@ -19,7 +20,7 @@ _POLL_S: Final = 1.0
 _log = logging.getLogger("redrive.erasure")
 
 
-class EraseTenantMixin:
+class EraseTenantMixin(ReportsWrongTypes):
     """Adds :meth:`erase_tenant` to a class that has the ``erasures`` service."""
 
     @property

@@ -20,6 +20,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.shared_loop import run_in_shared_loop
 
 _FIRST_POLL_S: Final = 0.005
@@ -46,7 +47,7 @@ def read_result(tx: Tx, delivery_id: str) -> JobResult:
     return JobResult(state, None if value is None else json.loads(value), omitted)
 
 
-class Results:
+class Results(ReportsWrongTypes):
     """Waits for the return values of jobs. To read one without waiting, use ``app.operations.result``."""
 
     def __init__(self, ledger: Ledger, run_pending: Callable[[], Awaitable[None]] | None = None) -> None:

@@ -29,6 +29,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, P
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
@@ -88,7 +89,7 @@ def _process_name() -> str:
     return f"{socket.gethostname()}:{os.getpid()}"
 
 
-class Producer:
+class Producer(ReportsWrongTypes):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
     ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
@@ -193,17 +194,23 @@ class Producer:
     def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied.
 
-        A relative SQLite path is resolved against the working directory.
+        A relative SQLite path is resolved against the working directory. Unlike ``redrive init``, this never turns on
+        ledger retention: set ``retention`` to delete old deliveries.
 
         Args:
-            progress: Called with a line of text for each step of a PostgreSQL upgrade, and while a step waits for a
-                lock. By default, these lines are logged at the INFO level.
+            progress: Called with a line of text for each step of a PostgreSQL upgrade, while a step waits for a lock,
+                and if a new ledger has no retention. By default, these lines are logged at the INFO level.
         """
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
         self._place, self._in_use = resolved_url, True
+        if migrations and migrations[0].version == 1:
+            self._report_new_ledger(progress)
         return [migration.label for migration in migrations]
+
+    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
+        """Report the settings that a new ledger lacks, in an application that has such settings."""
 
     @property
     def ledger(self) -> Ledger:

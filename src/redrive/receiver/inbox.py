@@ -30,6 +30,7 @@ from redrive.ledger.callers import (
     sync_connection_error,
     unwrap_session,
 )
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.webhooks.signing import TOLERANCE_S
 
 TABLE: Final = "redrive_inbox"
@@ -49,6 +50,7 @@ _DIALECTS: Final[dict[str, Any]] = {"postgresql": postgresql, "sqlite": sqlite}
 T = TypeVar("T")
 
 
+@constructor_reports_wrong_types
 class Inbox:
     """Deduplicates webhooks using a ``redrive_inbox`` table in your own database.
 

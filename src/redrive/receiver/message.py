@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 from uuid import uuid4
 
 from redrive.errors import InvalidInput
+from redrive.process.argument_types import reports_wrong_types
 from redrive.webhooks import signing
 from redrive.webhooks.outcomes import DUPLICATE_HEADER
 from redrive.webhooks.signing import HMAC_PREFIX, TOLERANCE_S, SignatureInvalid, Signer
@@ -98,6 +99,7 @@ def verify(
     )
 
 
+@reports_wrong_types
 def sign(secret: str, body: bytes | str, *, message_id: str | None = None, now: float | None = None) -> dict[str, str]:
     """Return signed request headers that :func:`verify` accepts, for testing an endpoint.
 

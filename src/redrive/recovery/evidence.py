@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.ports import ISOLATED_SUFFIX
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
@@ -53,7 +54,10 @@ class FailureBaseline(NamedTuple):
 
 def collect_evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[PreflightResult]:
     """Yield each destination's changes, tests and deployments since its newest dead letter."""
-    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.silent]
+    # An isolated process starts on demand, so its start is no sign of a deployment.
+    workers = [
+        worker for worker in fleet.list_workers(tx, now) if not (worker.silent or worker.name.endswith(ISOLATED_SUFFIX))
+    ]
     queues = foreign_letters.queues(tx)
     for destination, name, since, failed_in in died:
         if destination in queues and set(failed_in) == {QUEUE_PREFIX + destination}:

@@ -38,6 +38,7 @@ from redrive.ledger.tables import destinations, foreign_letters, foreign_tasks, 
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
@@ -58,6 +59,7 @@ _WHY_NOT_DEAD: Final = {
 }
 
 
+@constructor_reports_wrong_types
 @dataclass(frozen=True, slots=True)
 class Selection:
     """A set of dead letters, selected by filter or by delivery ID.

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from redrive.process.argument_types import ReportsWrongTypes
+
 if TYPE_CHECKING:
     from redrive.recovery.recovery_report import RecoveryReport
 
 
-class RecoverMixin:
+class RecoverMixin(ReportsWrongTypes):
     """Adds :meth:`recover` to a class that has the ``operations`` and ``recoveries`` services."""
 
     @property

@@ -20,6 +20,7 @@ from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.process.argument_types import require_type
 from redrive.producer.job_spec import scheduled_spec
 from redrive.producer.producer import Producer
 from redrive.producer.results import to_jobs
@@ -85,6 +86,7 @@ class HandlerRegistry(Producer):
             clock=clock,
         )
         self._worker = worker or WorkerSettings()
+        require_type(self._worker, WorkerSettings, "worker")
         self.configured_schedules: Mapping[str, Schedule] = {}
         if schedules:
             from redrive.scheduling.definition import parse_schedules
@@ -176,6 +178,7 @@ class HandlerRegistry(Producer):
         check_slug(name, "name")
         if name == WEBHOOK or name in self._handlers:
             raise ConfigError(f"there is already a handler {name!r}", param="name")
+        require_type(policy, Policy, "policy")
         effective_policy = policy if unknown is None else with_unknown(policy, unknown)
         if max_attempts is not None:
             effective_policy = replace(effective_policy, max_attempts=max_attempts)

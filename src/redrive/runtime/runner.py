@@ -15,7 +15,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from redrive.domain.ports import Mechanism
+from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.migrate import check_running
@@ -280,7 +280,7 @@ def _create_worker(
         ledger,
         mechanism,
         handlers.by_name,
-        name=f"wrk_{secrets.token_hex(8)}" + ("_solo" if solo else ""),
+        name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
         random=app.random,
         sync_extend=ledger.extend_sync,
         sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),

@@ -25,6 +25,7 @@ from redrive.domain.signals import Retry
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
@@ -53,7 +54,7 @@ class RetentionNotSet(Retry):
     __module__ = "redrive.cleaning"  # stored on attempts as the error class
 
 
-class CleanupPolicies:
+class CleanupPolicies(ReportsWrongTypes):
     """An application's cleanup policies and their sweeps."""
 
     def __init__(self, app: Application) -> None:

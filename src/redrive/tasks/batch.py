@@ -11,6 +11,7 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.ledger.tx import Tx
 from redrive.operations.batches import Batches
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.deferred_import import DeferredModule
 from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
@@ -27,7 +28,7 @@ _RESULTS_PAGE: Final = 100
 _MEMBERS_PAGE: Final = 1000
 
 
-class Batch:
+class Batch(ReportsWrongTypes):
     """A group of jobs, its members, with callbacks that are enqueued when they have finished.
 
     Attributes:

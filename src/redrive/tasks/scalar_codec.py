@@ -8,7 +8,7 @@ from functools import lru_cache
 from importlib import import_module
 from importlib.util import find_spec
 from types import NoneType, UnionType
-from typing import TYPE_CHECKING, Any, Final, Union, get_args, get_origin
+from typing import TYPE_CHECKING, Any, Final, Union, cast, get_args, get_origin
 
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.process.deferred_import import defer_import
@@ -73,7 +73,7 @@ def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
 def dump_object(value: object) -> object:
     """Return the JSON form that an object has as a task's argument, or the object itself if its type has none."""
     with contextlib.suppress(ConfigError, NameError):
-        return _payload_codec(value.__class__).dump_tagged(value)[0]
+        return _payload_codec(cast("Any", type(value))).dump_tagged(value)[0]
     with contextlib.suppress(ConfigError, PayloadInvalid):  # a lazy string is accepted without its own annotation
         return _payload_codec(Any).dump_tagged(value)[0]
     return value

@@ -6,8 +6,10 @@ import time
 from datetime import UTC, datetime, timedelta
 
 from redrive.domain.values import duration_us
+from redrive.process.argument_types import constructor_reports_wrong_types
 
 
+@constructor_reports_wrong_types
 class Clock:
     """A ledger clock that moves only when the test advances it, and never runs backwards.
 

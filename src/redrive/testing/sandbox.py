@@ -25,6 +25,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.queues.url import DATABASE
 from redrive.tasks.arguments import split_tags
@@ -77,7 +78,7 @@ class SandboxDelivery:
         return f"{name} {self.payload!r} key={self.view.key!r} tenant={self.view.tenant!r} ({self.view.disposition})"
 
 
-class Sandbox:
+class Sandbox(ReportsWrongTypes):
     """A context manager that switches an application to a temporary ledger and a manual clock.
 
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,

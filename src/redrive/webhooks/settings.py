@@ -18,6 +18,7 @@ from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
 from redrive.domain.units import Microseconds, warn_of_unix_seconds
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
@@ -51,6 +52,7 @@ class SigningSecret:
         warn_of_unix_seconds(self, "until")
 
 
+@constructor_reports_wrong_types
 @dataclass(frozen=True, slots=True)
 class DestinationSettings:
     """The configuration of a webhook destination.

@@ -13,6 +13,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.pools import check_pool, serves
 from redrive.domain.values import check_label, seconds
 from redrive.errors import ConfigError
+from redrive.process.argument_types import require_type
 
 
 class _DefaultValue(int):
@@ -120,6 +121,7 @@ class WorkerSettings:
         set_field(self, "retry_share", retry_share)
         set_field(self, "solo_children", solo_children)
         set_field(self, "solo_app", solo_app)
+        require_type(breaker, BreakerRules, "breaker")
         set_field(self, "breaker", breaker)
         set_field(self, "spare_slots", spare_slots)
         set_field(self, "webhook_slots", webhook_slots)

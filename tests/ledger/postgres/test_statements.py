@@ -249,6 +249,7 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "due_flows": ([NOW, 100], {FAIR, PARKED, "delivery_pkey", "destination_pkey"}),
     "due_in_line": ([json.dumps([[7, 0, 0, 7]]), NOW, 100], {FAIR, PARKED}),
     "due_aside": ([NOW, 100], {ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"}),
+    "due_isolated": ([NOW, 100], {"delivery_state_solo", "delivery_pkey"}),
     "count_newest": ([100], {"delivery_state_pkey"}),
     "metrics_held": ([100], {HELD}),
     "metrics_live": ([100], {ENDS, "pg_class_oid_index"}),
@@ -354,6 +355,7 @@ STEADY |= {
     "due_flows",
     "due_in_line",
     "due_aside",
+    "due_isolated",
 }
 STEADY |= {name for name in (*KEYED, *LIVE) if name.startswith(("why_", "figures_", "doctor_", "metrics_"))}
 STEADY |= {"age_extend", "age_note", "age_rows", "age_seqs_all", "age_seqs_destination", "age_seqs_tenant"}

@@ -171,7 +171,8 @@ def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigr
         raise Conflict(
             f"ledger {path}: existing objects have names that redrive needs: {', '.join(conflicts)}",
             param="ledger",
-            hint="nothing was changed; use a separate file for the ledger, or rename those objects",
+            hint="nothing was changed; rename those objects, or use PostgreSQL, where the ledger has its own schema. "
+            "A separate file such as sqlite:///redrive.db also works, but jobs cannot then join your transactions",
         )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from redrive.domain.gates import Breaker, Gate, GateKind
@@ -19,6 +19,7 @@ _KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT, GateKi
 """The scopes whose names ``due_flows`` and ``due_aside`` return, in column order."""
 MAX_COUNT_QUERIES: Final = 100
 """Maximum number of count queries in :func:`count_within_shared_limits`, one for each combination of limits."""
+_MAX_ISOLATED: Final = 2000
 
 
 def count_startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> tuple[int, int | None]:
@@ -46,6 +47,21 @@ def count_within_shared_limits(tx: Tx, now: int, due: Count) -> Count:
         tx, now, {Gate(GateKind.ALL): due.count} | capacities, lambda route: True, MAX_COUNT_QUERIES
     )
     return due if startable_count.count == due.count else startable_count
+
+
+def is_isolated_work_paused(tx: Tx, now: int, handlers: Collection[str]) -> bool:
+    """Return whether due deliveries of these handlers need an isolated process, and pauses cover all of them."""
+    prefer_index_scans(tx, sort=False)
+    rows = tx.rows(sql("due_isolated"), (now, _MAX_ISOLATED))
+    flows = [
+        {Gate(GateKind.ALL), *(Gate(kind, name) for kind, name in zip(_KINDS, (handler, *names), strict=False) if name)}
+        for handler, *names in set(rows)
+        if handler in handlers
+    ]
+    if not flows or len(rows) == _MAX_ISOLATED:
+        return False
+    paused = {view.gate for view in gates.find_many(tx, now, set().union(*flows)) if view.paused}
+    return all(scopes & paused for scopes in flows)
 
 
 def _limited_scopes(tx: Tx, now: int, cap: int) -> dict[Gate, int]:

@@ -1,0 +1,172 @@
+"""Errors for arguments of the wrong type.
+
+Arguments are compared with their annotations only after a call has raised ``AttributeError`` or ``TypeError``. A call
+that works therefore pays for no check, and keeps working even if its arguments differ from their annotations.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from types import FunctionType, GeneratorType, UnionType
+from typing import Any, Final, NamedTuple, TypeVar, Union, cast, get_args, get_origin
+
+from redrive.errors import InvalidInput
+
+F = TypeVar("F", bound=Callable[..., Any])
+C = TypeVar("C", bound=type)
+_SYMPTOMS: Final = (AttributeError, TypeError)
+
+
+class WrongArgumentType(InvalidInput, TypeError):
+    """An argument has the wrong type."""
+
+
+def reports_wrong_types(function: F) -> F:
+    """Make a function raise :class:`WrongArgumentType` if an argument's type made it fail."""
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        try:
+            result = function(*args, **kwargs)
+        except _SYMPTOMS as error:
+            _blame_argument(function, args, kwargs, error)
+            raise
+        return iterate(result, args, kwargs) if type(result) is GeneratorType else result
+
+    def iterate(items: Generator[Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Generator[Any]:
+        try:
+            yield from items
+        except _SYMPTOMS as error:
+            _blame_argument(function, args, kwargs, error)
+            raise
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return await function(*args, **kwargs)
+        except _SYMPTOMS as error:
+            _blame_argument(function, args, kwargs, error)
+            raise
+
+    return cast("F", functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
+
+
+class ReportsWrongTypes:
+    """Applies :func:`reports_wrong_types` to the public methods of each of redrive's subclasses."""
+
+    __slots__ = ()
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if cls.__module__.startswith("redrive."):
+            wrap = functools.cache(reports_wrong_types)  # an alias stays identical to its method
+            for name, member in list(vars(cls).items()):
+                if isinstance(member, FunctionType) and not name.startswith("_"):
+                    setattr(cls, name, wrap(member))
+
+
+def constructor_reports_wrong_types(cls: C) -> C:
+    """Apply :func:`reports_wrong_types` to a class's constructor, even one that ``dataclass`` generated."""
+    cls.__init__ = reports_wrong_types(cls.__init__)  # type: ignore[misc]
+    return cls
+
+
+def require_type(value: object, expected: type, name: str) -> None:
+    """Check an argument that is only stored, so that no call would fail until much later."""
+    if not isinstance(value, expected):
+        raise _Mismatch(name, expected.__name__, value).as_error()
+
+
+class _Mismatch(NamedTuple):
+    """A value, or a member of it, that differs from the annotation of the parameter or field ``name``."""
+
+    name: str
+    annotation: str
+    value: object
+    is_member: bool = False
+
+    def as_error(self) -> WrongArgumentType:
+        problem = f"{'but contains' if self.is_member else 'not'} {type(self.value).__name__}"
+        return WrongArgumentType(f"{self.name} must be {self.annotation}, {problem}", param=self.name)
+
+
+def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], error: Exception) -> None:
+    """Raise for an argument that differs from its annotation and whose type ``error`` names. Other errors are bugs."""
+    if isinstance(error, WrongArgumentType):
+        return
+    try:
+        bound = inspect.signature(function).bind(*args, **kwargs)
+    except TypeError:  # Python has reported a missing or unknown argument
+        return
+    for name, value in bound.arguments.items():
+        parameter = bound.signature.parameters[name]
+        values = value if parameter.kind is parameter.VAR_POSITIONAL else (value,)
+        for argument in values if parameter.kind is not parameter.VAR_KEYWORD else ():
+            for mismatch in _mismatches(name, parameter.annotation, function.__module__, argument, error):
+                if f"{type(mismatch.value).__name__}'" in str(error):
+                    raise mismatch.as_error() from error
+
+
+def _mismatches(name: str, annotation: object, module: str, value: object, error: Exception) -> Iterator[_Mismatch]:
+    """Yield the parts of a value that differ from an annotation, including the fields of redrive's records."""
+    if not isinstance(annotation, str):
+        return
+
+    def compare(hint: Any, member: Any) -> Iterator[_Mismatch]:
+        options = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+        matches = [option for option in options if _may_be(member, get_origin(option) or option)]
+        if not matches:
+            yield _Mismatch(name, annotation, member, is_member=member is not value)
+        container = matches[-1] if matches else options[0]  # a list often works in place of a tuple
+        if dataclasses.is_dataclass(member) and (home := type(member).__module__).startswith("redrive."):
+            for field in dataclasses.fields(member):
+                yield from _mismatches(field.name, field.type, home, getattr(member, field.name, None), error)
+        elif isinstance(member, Iterable) and (item_hints := get_args(container)):
+            is_mapping = get_origin(container) in (dict, Mapping) and isinstance(member, Mapping)
+            for item in cast("Mapping[Any, Any]", member).values() if is_mapping else _items(member, error):
+                yield from compare(item_hints[-1 if is_mapping else 0], item)
+
+    yield from compare(_resolve(annotation, module), value)
+
+
+def _items(iterable: Iterable[Any], error: Exception) -> Iterable[Any]:
+    """Return a container's items. An iterator cannot be read again, so return the object on which redrive failed."""
+    if isinstance(iterable, list | tuple | set | frozenset | dict | str | bytes):
+        return iterable
+    entry = error.__traceback__
+    while entry is not None and entry.tb_next is not None:
+        entry = entry.tb_next
+    is_internal = entry is not None and entry.tb_frame.f_globals.get("__name__", "").startswith("redrive.")
+    return [error.obj] if is_internal and isinstance(error, AttributeError) else []
+
+
+def _may_be(value: object, expected: Any) -> bool:
+    """Return False only if the value is certainly no instance of ``expected``."""
+    if isinstance(expected, type) and expected.__base__ is _Unimported:
+        return any(base.__name__ == expected.__name__ for base in type(value).__mro__)
+    try:
+        return isinstance(value, int | float if expected is float else expected)
+    except TypeError:  # Any, a literal, a protocol or a type variable
+        return True
+
+
+class _Unimported:
+    """Base of the placeholders for classes that a module imports only for type checkers."""
+
+    def __class_getitem__(cls, item: object) -> type:
+        return cls
+
+
+@functools.cache
+def _resolve(annotation: str, module: str) -> Any:
+    """Evaluate an annotation in its module, or return ``Any`` if that is impossible."""
+    placeholders: dict[str, type] = {}
+    while True:
+        try:
+            return eval(annotation, vars(sys.modules[module]), placeholders)  # noqa: S307 - redrive's own source
+        except NameError as error:
+            placeholders[str(error.name)] = type(str(error.name), (_Unimported,), {})
+        except _SYMPTOMS:
+            return Any

@@ -1,0 +1,223 @@
+"""No parameter of a public call turns a value of the wrong type into an internal AttributeError."""
+
+import asyncio
+import contextlib
+import dataclasses
+import enum
+import inspect
+import traceback
+from collections.abc import Iterator
+
+import pytest
+from tests.support.world import world as open_world
+from tests.tenancy.cases import cases, find
+
+import redrive
+from redrive import Event, InvalidInput, JobSpec, Redrive, receiver, testing
+from redrive.api import Api
+from redrive.client import Client
+from redrive.console import Console
+from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.portal import Portal
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
+from redrive.recovery.resend import Resend
+
+WRONG_VALUES = (None, 1.5, "text", {"name": 1.5}, [1.5])
+SECRET = "whsec_" + "A" * 32
+INTERNAL = {"accept", "correction", "publish_system_event"}
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with open_world(tmp_path / "ledger.db", tmp_path) as opened:
+        yield opened
+
+
+def variants(value, wrong_values=WRONG_VALUES):
+    """Yield wrong values in place of a value, and of each field of a record or of a list's first record."""
+    yield from wrong_values
+    if isinstance(value, list) and value:
+        yield from ([item] for item in variants(value[0]))
+    elif dataclasses.is_dataclass(value):
+        for field in dataclasses.fields(value):
+            for wrong in variants(getattr(value, field.name), [1.5]):
+                with contextlib.suppress(
+                    InvalidInput, TypeError, ValueError, AttributeError
+                ):  # see the constructors' test
+                    yield dataclasses.replace(value, **{field.name: wrong})
+
+
+def call(function, signature, arguments):
+    bound = inspect.BoundArguments(signature, arguments)
+    result = function(*bound.args, **bound.kwargs)
+    if inspect.iscoroutine(result):
+        asyncio.run(result)
+    elif isinstance(result, Iterator):
+        next(result, None)
+
+
+def attribute_errors(function, valid):
+    """Call a function with wrong values for each parameter in turn, and ``valid`` values for the others."""
+    signature, errors = inspect.signature(function), set()
+    parameters = {
+        name: parameter
+        for name, parameter in signature.parameters.items()
+        if parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+    }
+    arguments = {
+        name: valid.get(name, "text")
+        for name, parameter in parameters.items()
+        if name in valid or parameter.default is parameter.empty
+    }
+    if "stop" in valid:
+        valid["stop"].set()
+    for name in parameters:
+        for wrong in variants(arguments.get(name)):
+            with contextlib.suppress(Exception):
+                try:
+                    call(function, signature, {**arguments, name: wrong})
+                except AttributeError as error:
+                    frame = traceback.extract_tb(error.__traceback__)[-1]
+                    errors.add(f"{function.__qualname__}({name}): .{error.name} in {frame.name}")
+    return sorted(errors)
+
+
+def methods(*instances, without=()):
+    """Yield the public methods of objects, without aliases."""
+    for instance in instances:
+        for name, member in inspect.getmembers_static(type(instance), inspect.isfunction):
+            if name == member.__name__ and name[0] != "_" and name not in without:
+                yield getattr(instance, name)
+
+
+def assert_no_attribute_errors(calls):
+    errors = [error for function, valid in calls for error in attribute_errors(function, valid)]
+    assert not errors, "\n".join(errors)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("interface", ["library", "client"])
+def test_operations(world, interface):
+    backend = world.app if interface == "library" else world.client()
+    calls = ((find(backend, name), calls[0]) for name, calls in cases(world, world.own).items())
+    assert_no_attribute_errors((method, valid) for method, valid in calls if method)
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("library")
+@pytest.mark.parametrize("interface", ["library", "client"])
+def test_methods_of_the_application_and_of_its_results(world, interface):
+    app = world.app
+    app.configure_webhooks(secret_keys="k" * 32)
+    task = app.task(name="mail")(lambda: None)
+    backend = app if interface == "library" else world.client()
+    job, endpoints = task.enqueue(), backend.endpoints("acme")
+    job.cancel()
+    valid = {
+        "handler": "mail",
+        "payload": {},
+        "specs": [task.spec()],
+        "events": [Event("order.paid", {})],
+        "every": "1h",
+        "delivery_id": job.id,
+        "url": world.settings.url,
+        "endpoint": endpoints.create(world.settings.url).id,
+    }
+    instances = [endpoints, backend.batch([task.spec()]), backend]
+    if backend is app:
+        instances = [task, job, app.results, *instances, Redrive().hooks, app.cleanup_policies]
+    never_return = {"run", "work", "wait", "wait_async"}
+    assert_no_attribute_errors((method, valid) for method in methods(*instances, without=INTERNAL | never_return))
+
+
+@pytest.mark.slow
+def test_exported_constructors_and_functions(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    packages = (redrive, receiver, testing)
+    exports = set(filter(callable, (getattr(package, name) for package in packages for name in package.__all__)))
+    exports |= {
+        Client,
+        Api,
+        Console,
+        Portal,
+        Selection,
+        Resend,
+        Pacing,
+        Gate,
+        Limit,
+        Actor,
+        DeadLetterFilter,
+        DeliveryFilter,
+    }
+    exports -= {redrive.Task, redrive.Batch, redrive.Context, testing.SandboxReceiver}  # only redrive creates these
+    exports |= {
+        method
+        for export in filter(inspect.isclass, exports)
+        for name, method in inspect.getmembers(export, inspect.ismethod)
+        if name in ("build", "parse")
+    }
+    with Redrive() as app:
+        app.init()
+        valid = {
+            "app": app,
+            "url": "https://localhost/hooks",
+            "kind": GateKind.TENANT,
+            "role": Role.ADMIN,
+            "secret": SECRET,
+            "body": b"{}",
+            "headers": {},
+        }
+        assert_no_attribute_errors(
+            (export, valid)
+            for export in exports
+            if inspect.isroutine(export)
+            or (inspect.isclass(export) and inspect.isfunction(export.__init__) and not issubclass(export, enum.Enum))
+        )
+
+
+@pytest.mark.slow
+def test_methods_of_the_sandbox_and_of_a_jobs_context():
+    app, errors = Redrive(), []
+
+    @app.handler("mail")
+    def mail(context, payload):
+        errors.extend(error for method in methods(context) for error in attribute_errors(method, {"done": 1}))
+
+    with testing.Sandbox(app) as sandbox:
+        app.enqueue("mail")
+        sandbox.drain()
+        assert not errors
+        assert_no_attribute_errors((method, {}) for method in methods(sandbox, testing.Clock(), receiver.Inbox()))
+
+
+@pytest.fixture
+def app(tmp_path):
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as application:
+        application.init()
+        application.handler("mail")(lambda context, payload: None)
+        yield application
+
+
+def test_error_names_the_parameter_and_the_expected_type(app):
+    for mistake, name, expected in [
+        (lambda: app.destinations.add("crm", "https://localhost/hooks"), "settings", "DestinationSettings"),
+        (lambda: app.task(name="bill", policy={"max_attempts": 3})(lambda: None), "policy", "Policy"),
+        (lambda: app.enqueue_many({"handler": name} for name in ["mail"]), "specs", "JobSpec"),
+        (lambda: asyncio.run(app.publish_many_async([{}])), "events", "Event"),
+        (lambda: list(app.dead_letters.export({"handler": "mail"})), "filters", "DeadLetterFilter"),
+        (lambda: redrive.WorkerSettings(breaker={"enabled": False}), "breaker", "BreakerRules"),
+        (lambda: Redrive(worker={"slots": 4}), "worker", "WorkerSettings"),
+        (lambda: Redrive(address_policy={"allow_http": True}), "address_policy", "AddressPolicy"),
+    ]:
+        with pytest.raises(InvalidInput, match=expected) as caught:
+            mistake()
+        assert caught.value.param == name
+
+
+def test_bug_in_the_callers_own_code_is_not_blamed_on_an_argument(app):
+    with pytest.raises(AttributeError):
+        app.enqueue_many(JobSpec("mail", key=order.id) for order in [{}])
