@@ -30,6 +30,7 @@ from redrive.cleanup import options as cleanup_options
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
 from redrive.cli.main import application
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
+from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, env_var_name, flag_name
 from redrive.domain.gates import Rate
 from redrive.domain.options import Option, options_of
@@ -83,6 +84,7 @@ TABLES = {
     "breaker": BREAKER_OPTIONS,
     "endpoint_template": options_of(EndpointTemplate),
     "signature_formats": options_of(SignatureFormat),
+    "portal_options": PORTAL_OPTIONS,
     "schedules": schedule_definition.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queue_settings.OPTIONS,

@@ -1,4 +1,4 @@
-// Writes an order, a job and an event atomically, in one transaction.
+// Writes a payment, a job and an event atomically, in one transaction.
 //
 //   DATABASE_URL=postgresql://user@host/db node enqueue.mjs 1001 129.5
 //
@@ -11,9 +11,9 @@ const amount = Number(process.argv[3] ?? 129.5)
 const client = new pg.Client({ connectionString: process.env.DATABASE_URL, application_name: 'orders' })
 await client.connect()
 try {
-  await client.query('CREATE TABLE IF NOT EXISTS orders (id bigint PRIMARY KEY, amount numeric NOT NULL)')
+  await client.query('CREATE TABLE IF NOT EXISTS payments (id bigint PRIMARY KEY, amount numeric NOT NULL)')
   await client.query('BEGIN')
-  await client.query('INSERT INTO orders VALUES ($1, $2) ON CONFLICT (id) DO NOTHING', [order, amount])
+  await client.query('INSERT INTO payments VALUES ($1, $2) ON CONFLICT (id) DO NOTHING', [order, amount])
 
   // Use JSON.stringify for every JSON argument, or pg sends arrays as PostgreSQL arrays and strings unquoted.
   // The policy is only needed until a worker has registered the handler and its policy.

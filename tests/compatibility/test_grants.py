@@ -173,3 +173,29 @@ def test_worker_role_erases_a_tenant_of_an_earlier_release(urls: dict[str, str],
         assert app.operations.verify().problems == ()
     with psycopg.connect(urls["without-defaults"]) as conn:
         assert conn.execute("SELECT tenant FROM redrive.tenant_erasure FOR UPDATE").fetchall() == [("acme",)]
+
+
+def test_sql_publish_keeps_its_grants_and_dependents(database: str, tmp_path: Path) -> None:
+    release, role = Release("0.6.0", database, tmp_path), f"shop_{database.rpartition('/')[2]}"
+    release.run("init")
+    privileges = "SELECT unnest(proacl)::text FROM pg_proc WHERE oid = 'redrive.publish'::regproc ORDER BY 1"
+    publish = "SELECT decided FROM redrive.publish('order.paid', '{}', '1')"
+    with psycopg.connect(database, autocommit=True) as conn, Redrive(database) as app:
+        conn.execute(f"""
+            CREATE ROLE "{role}"; {PRODUCER.format(role=f'"{role}"')}
+            REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA redrive FROM PUBLIC;
+            ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+            GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA redrive TO "{role}";
+            CREATE VIEW published AS {publish}""")
+        try:
+            old_privileges = conn.execute(privileges).fetchall()
+            assert conn.execute(publish, prepare=True).fetchone() == ("created",)
+            app.init()
+            release.run("publish", "order.paid", "--event-id", "old")
+            assert conn.execute(privileges).fetchall() == old_privileges
+            assert conn.execute("TABLE published").fetchone() == ("duplicate",)
+            conn.execute(f'SET ROLE "{role}"')
+            assert conn.execute(publish, prepare=True).fetchone() == ("duplicate",)
+            assert conn.execute(publish.replace("'1'", "'2', delay => '1h', version => 2")).fetchone() == ("created",)
+        finally:
+            conn.execute(f'RESET ROLE; DROP OWNED BY "{role}"; DROP ROLE "{role}"')

@@ -16,6 +16,7 @@ from tests.support.pages import ROOT, keys, section
 from redrive.bridge import settings as queues
 from redrive.cleanup import options as cleanup
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
+from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, READERS, Settings, flag_name, load
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Limit
@@ -36,6 +37,7 @@ SECTIONS = {
     "breaker": BREAKER_OPTIONS,
     "endpoint_template": options_of(EndpointTemplate),
     "signature_formats": options_of(SignatureFormat),
+    "portal_options": PORTAL_OPTIONS,
     "schedules": schedules.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queues.OPTIONS,
@@ -48,6 +50,7 @@ SMALLEST_TABLES = {
     "endpoint_template": "[endpoint_template]",
     "signature_formats": '[signature_formats.a]\nheader = "X-Signature"',
     "schedules": "[schedules.a]\nevery = 60",
+    "portal_options": "[portal_options]",
     "recovery": "[recovery]",
     "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
     "cleanup": '[cleanup.a]\ntable = "t"\ntenant = false\nage = "at"\nkeep = "9d"\nholds = false',

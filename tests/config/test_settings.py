@@ -53,6 +53,8 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "store_error_message": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "console": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "probe": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
+    "portal": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
+    "portal_url": [(f"/{c}/", f"/{c}") for c in "abcde"],
     "alerts": [(c, c) for c in ("page", "b", "c", "d", "e")],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
@@ -67,14 +69,24 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "secret_keys": [(f"env:{c},file:/key", (f"env:{c}", "file:/key")) for c in "ABCDE"],
 }
 
-TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup", "queues", "signature_formats", "endpoint_template"}
+TABLES = {
+    "limits",
+    "breaker",
+    "schedules",
+    "recovery",
+    "cleanup",
+    "queues",
+    "signature_formats",
+    "endpoint_template",
+    "portal_options",
+}
 """Settings that only a file can say."""
 
 
 def toml(name: str, text: str, value: Any) -> str:
     if isinstance(value, bool):
         return f"{name} = {str(value).lower()}\n"
-    if isinstance(value, tuple) and name not in ("console", "probe"):
+    if isinstance(value, tuple) and name not in ("console", "probe", "portal"):
         return f"{name} = {list(value)}\n".replace("'", '"')
     if isinstance(value, int | float) and not text.endswith("s") and not text.endswith("m"):
         return f"{name} = {value}\n"

@@ -1,26 +1,36 @@
-"""The Node.js example, as a user runs it: npm install, node enqueue.mjs."""
+"""The Node.js example, as a user runs it."""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import os
+import re
+import shlex
 import shutil
+import socket
 import subprocess
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import psycopg
 import pytest
+from tests.support.cli_rig import ok, spawn, until, wait_for_exit
 from tests.support.services.needs import required
+from tests.support.services.process import free_port
 from tests.support.wording import mentions
 
 from redrive import Conflict, Policy, Redrive
+from redrive.receiver import sign
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "node"
 INSTALL_S, RUN_S = 300, 120
+PAGE = (ROOT / "docs/start/node.md").read_text()
+PAGE_FILES = ("redrive.toml", "server.mjs", "order.mjs")
 
 
 @pytest.fixture(scope="module")
@@ -89,7 +99,7 @@ def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, data
         with pytest.raises(Conflict):
             app.enqueue("invoice", {}, **options)  # type: ignore[arg-type]
         with psycopg.connect(database) as conn:
-            assert conn.execute("SELECT id, amount::text FROM orders").fetchall() == [(1001, "129.5")]
+            assert conn.execute("SELECT id, amount::text FROM payments").fetchall() == [(1001, "129.5")]
             assert conn.execute("SELECT handler, max_attempts FROM redrive.delivery ORDER BY seq").fetchall() == [
                 ("invoice", 5),
                 ("pack", 24),
@@ -113,4 +123,67 @@ def test_node_example_errors_are_actionable(example: Path, database: str) -> Non
     assert mentions(message, "redrive: event_type", "ASCII", at_start=True)
     assert "order.paid" in hint
     with psycopg.connect(database) as conn:
-        assert conn.execute("SELECT count(*) FROM orders").fetchone() == (0,)
+        assert conn.execute("SELECT count(*) FROM payments").fetchone() == (0,)
+
+
+def test_page_shows_the_files_of_the_example() -> None:
+    blocks = re.findall(r"```(?:toml|js)\n(.*?)```", PAGE, re.DOTALL)
+    assert blocks == [(EXAMPLE / name).read_text() for name in PAGE_FILES]
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.mark.slow
+def test_page_leads_to_a_recovered_failure_and_a_scheduled_call(
+    example: Path, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = free_port()
+    for name in PAGE_FILES:
+        (tmp_path / name).write_text((EXAMPLE / name).read_text().replace("3000", str(port)))
+    (tmp_path / "node_modules").symlink_to(example / "node_modules")
+    monkeypatch.chdir(tmp_path)
+    for variable in ("DATABASE_URL", "REDRIVE_LEDGER"):
+        monkeypatch.setenv(variable, database)
+    blocks = re.findall(r"```sh\n(.*?)```", PAGE.replace("3000", str(port)), re.DOTALL)
+    (install, *setup), (serve, up), publish, recover, schedule = map(str.splitlines, blocks)
+    packages = {package.partition("@")[0] for package in install.split()[2:]}
+    assert packages == json.loads((EXAMPLE / "package.json").read_text())["dependencies"].keys()
+
+    def execute(lines: list[str]) -> list[str]:
+        return [
+            ok(*shlex.split(line)[1:]).out
+            if line.startswith("redrive ")
+            else subprocess.check_output(["/bin/sh", "-c", line], text=True, timeout=RUN_S)
+            for line in lines
+        ]
+
+    execute(setup)
+    with ExitStack() as stack, psycopg.connect(database, autocommit=True) as conn:
+        stack.callback(stack.enter_context(subprocess.Popen(serve.split())).terminate)
+        worker = spawn(*up.split()[1:], cwd=tmp_path, REDRIVE_LEDGER=database, REDRIVE_CONSOLE="127.0.0.1:0")
+        stack.callback(wait_for_exit, worker)
+        stack.callback(worker.terminate)
+        until(lambda: is_listening(port))
+        assert execute(publish) == ["created\n", "duplicate\n"]
+        until(lambda: conn.execute("TABLE redrive.dead_letter").rowcount)
+        assert "500" in execute(recover)[0]
+        until(lambda: conn.execute("TABLE orders").fetchall() == [(1001, "Thank you\n")])
+
+        ((delivery_id,),) = conn.execute("TABLE handled")
+        (tmp_path / "receipt.txt").unlink()  # running the job again would fail
+        body = '{"order":1001}'
+        headers = sign((tmp_path / "jobs.secret").read_text(), body, message_id=delivery_id)
+        headers |= {
+            "content-type": "application/json",
+            "redrive-event-type": "jobs.receipt",
+            "redrive-event-version": "2",
+        }
+        with httpx2.Client(base_url=f"http://127.0.0.1:{port}", headers=headers, trust_env=False, timeout=60) as client:
+            assert [client.post("/jobs", content=content).status_code for content in (body, "{}")] == [204, 401]
+
+        conn.execute("INSERT INTO sessions VALUES ('expired', '-infinity'), ('live', 'infinity')")
+        execute(schedule)
+        until(lambda: conn.execute("SELECT id FROM sessions").fetchall() == [("live",)])

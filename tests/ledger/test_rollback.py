@@ -50,6 +50,9 @@ USES = {
     "tenant_schedules": lambda app: app.tenant_schedules.set("report", "job", every="1h"),
     "type_tags": lambda app: app.untyped.enqueue(1, 2, value=UUID(int=1)),
     "routed_messages": lambda app: app.send("orders", "text", key=5, routing_key="eu"),
+    "versioned_events": lambda app: app.publish("order.paid", {}, event_id=2, version=2),
+    "delayed_events": lambda app: app.publish("order.paid", {}, event_id=3, delay="1h"),
+    "event_schedules": lambda app: app.tenant_schedules.set("report", every="1h", event_type="a", destination="plain"),
 }
 FEATURES = {feature.name: feature for feature in features.FEATURES}
 
@@ -110,7 +113,7 @@ def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redr
             expected.add(name)
     assert recorded(app) == expected
     app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
-    register(app, "0.6.0")
+    register(app, "0.7.0")
     for name in USES.keys() - expected:
         USES[name](app)
     assert recorded(app) == USES.keys()
@@ -210,7 +213,8 @@ def test_migrations_and_manual_cover_every_feature() -> None:
         script = "\n".join(migration.text for migration in load(f"redrive.ledger.{dialect}"))
         for name in (name for name, feature in FEATURES.items() if feature.table):
             assert f"CREATE TRIGGER ledger_feature_{name} " in script
-            assert f"ledger_feature SELECT '{name}'" in script
+            predates_triggers = features.release_rank(FEATURES[name].release) <= features.release_rank("0.6.0")
+            assert (f"ledger_feature SELECT '{name}'" in script) == predates_triggers
 
 
 @pytest.mark.full

@@ -230,7 +230,10 @@ def cases(world, tenant):
         "schedules.pause": schedule(**REASON),
         "schedules.resume": schedule(),
         "schedules.remove": schedule(**REASON),
-        "tenant_schedules.set": tenant_schedule(handler=world.own.schedule, every="5m", payload={"format": "csv"}),
+        "tenant_schedules.set": [
+            *tenant_schedule(every="5m", event_type="order.paid", destination=tenant.destination),
+            *tenant_schedule(handler=world.own.schedule, every="5m", payload={"format": "csv"}),
+        ],
         "tenant_schedules.get": tenant_schedule(),
         "tenant_schedules.payload": tenant_schedule(),
         "tenant_schedules.list": [{}, {"tenant": tenant.name}, {"after": f"{tenant.name}/a"}],

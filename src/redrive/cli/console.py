@@ -1,4 +1,4 @@
-"""Serves the console and the API for ``redrive up``."""
+"""Serves the console, the API and the customer portal for ``redrive up``."""
 
 from __future__ import annotations
 
@@ -9,9 +9,19 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from redrive.cli.session import CliSession
+from redrive.config.portal import DEFAULT_NAME
 from redrive.domain.actor import Role
+from redrive.domain.options import errors_at
+from redrive.errors import ConfigError
 
 _REQUIRED_PACKAGES: Final = ("starlette", "jinja2", "uvicorn")
+
+
+@contextlib.contextmanager
+def serve_sites(session: CliSession) -> Iterator[None]:
+    """Serve the configured sites for the duration of the block."""
+    with _serve_portal(session), serve_console(session):
+        yield
 
 
 @contextlib.contextmanager
@@ -21,7 +31,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
     if address is None:
         yield
         return
-    if any(find_spec(name) is None for name in _REQUIRED_PACKAGES):
+    if not _is_installed():
         session.out.note("console: not installed; pip install 'redrive[console]' adds it")
         yield
         return
@@ -31,17 +41,14 @@ def serve_console(session: CliSession) -> Iterator[None]:
     from redrive.console.server import AsgiServer, under_prefix
 
     app, settings = session.app(), session.settings
-    public_url = urlsplit(settings.public_url or "")
-    origin = f"{public_url.scheme}://{public_url.netloc}" if public_url.netloc else None
+    origin, prefix = _split_url(settings.public_url)
     # The session has already applied the configuration, including --config and --profile.
     site = beside(Api(app, origin=origin, read_config=False), Console(app, origin=origin, read_config=False))
     # A proxy expects a fixed port, so do not fall back to a free one.
     fixed_port = settings.is_set("console") or settings.is_set("public_url")
-    server = AsgiServer(
-        under_prefix(site, public_url.path), *address, only=fixed_port, trusted_proxies=settings.trusted_proxies
-    )
+    server = AsgiServer(under_prefix(site, prefix), *address, only=fixed_port, trusted_proxies=settings.trusted_proxies)
     try:
-        url = (origin or server.address) + public_url.path
+        url = (origin or server.address) + prefix
         if settings.sign_in_link:
             link = app.tokens.create_sign_in_link(settings.actor, Role.ADMIN)
             session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
@@ -50,3 +57,42 @@ def serve_console(session: CliSession) -> Iterator[None]:
         yield
     finally:
         server.close()
+
+
+@contextlib.contextmanager
+def _serve_portal(session: CliSession) -> Iterator[None]:
+    """Serve the portal on its own socket, so that no request of a customer can reach the console or the API."""
+    settings = session.settings
+    if settings.portal is None:
+        yield
+        return
+    if not _is_installed():
+        raise ConfigError("the portal is not installed", param="portal", hint="pip install 'redrive[console]'")
+    from redrive.console.server import AsgiServer, under_prefix
+    from redrive.portal import Portal
+
+    app = session.app()
+    _ = app.signing.keys.current_id  # raises without a readable key, which customers need to add endpoints
+    origin, prefix = _split_url(settings.portal_url)
+    with errors_at("portal_options", param="portal_options", kind=ConfigError):
+        portal = Portal(app, origin=origin, **(settings.portal_options or {"name": DEFAULT_NAME}))
+    server = AsgiServer(
+        under_prefix(portal, prefix),
+        *settings.portal,
+        only=True,
+        trusted_proxies=settings.trusted_proxies,
+        name="portal",
+    )
+    with contextlib.closing(server):
+        session.out.note(f"portal: {origin or server.address}{prefix}/ (customers sign in with portal links)")
+        yield
+
+
+def _is_installed() -> bool:
+    return all(find_spec(name) is not None for name in _REQUIRED_PACKAGES)
+
+
+def _split_url(public_url: str | None) -> tuple[str | None, str]:
+    """Return a public URL's origin, if it has one, and its path prefix."""
+    parts = urlsplit(public_url or "")
+    return f"{parts.scheme}://{parts.netloc}" if parts.netloc else None, parts.path

@@ -21,7 +21,7 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.text_values import with_text_values
-from redrive.domain.values import duration_us, tenant_name
+from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.job_spec import JobSpec
@@ -94,6 +94,9 @@ class Client(EraseTenantMixin, RecoverMixin):
         destination: str | None = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        delay: timedelta | float | str | None = None,
+        at: datetime | None = None,
+        version: int | None = None,
     ) -> Publication:
         """Publish an event to the tenant's subscribed destinations.
 
@@ -113,9 +116,12 @@ class Client(EraseTenantMixin, RecoverMixin):
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
 
         Raises:
-            Conflict: The event ID was already published with a different type, payload or destination.
+            Conflict: The event ID was already published with a different type, payload, version or destination.
             NotFound: The tenant has no such ``destination``.
         """
         from redrive.webhooks.publish import Event
@@ -131,6 +137,9 @@ class Client(EraseTenantMixin, RecoverMixin):
             destination,
             sequence=sequence,
             on_dead=on_dead,
+            delay=delay,
+            at=at,
+            version=version,
         )
         return self.publish_many([event])[0]
 
@@ -430,6 +439,9 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "event_id": _encode_key(event.event_id),
         "content_type": event.content_type,
         "destination": event.destination,
+        "delay": None if event.delay is None else f"{duration_us(event.delay, 'delay')}us",
+        "at": _encode_time(event.at),
+        "version": None if event.version is None else check_event_version(event.version),
         **_ordering_fields(None, event.sequence, event.on_dead),
     }
     return (

@@ -56,6 +56,7 @@ def remote(
             for name, parameter in parameters.items()
             if arguments.get(parameter.name, parameter.default) is not parameter.default
         }
+        is_idempotent = any(parameters[name].name == endpoint.idempotent_with for name in values)
         path = format_path(
             endpoint.path, **{name: values.pop(name) for name in parameters if f"{{{name}}}" in endpoint.path}
         )
@@ -65,7 +66,7 @@ def remote(
         elif endpoint.method == "GET":
             response = http.get(path, **values)
         else:
-            response = http.post(path, values, repeat=endpoint.idempotent_with in values)
+            response = http.post(path, values, repeat=is_idempotent)
         if decoder is not None:
             return decoder(response)
         if endpoint.wrapper is not None or is_list:

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from redrive._compat import lazy_names
 from redrive.config.alert_target import parse_alert_target
 from redrive.config.limits import format_table
+from redrive.config.portal import parse_portal_options
 from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
@@ -284,6 +285,12 @@ POOLS: Final = ValueType(_parse_pools, "NAME", _pools_from_text, cli_type=list[s
 PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[str])
 PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
 PROXIES: Final = NETWORKS._replace(read=_parse_proxies)
+PORTAL_OPTIONS: Final = ValueType(
+    parse_portal_options,
+    None,
+    display=lambda options: options and ", ".join(map("=".join, options.items())),
+    is_table=True,
+)
 PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True

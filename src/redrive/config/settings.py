@@ -201,7 +201,9 @@ class Settings:
     breaker: BreakerRules = setting(
         BreakerRules, types.table(parse_breaker), "Circuit breaker settings.", worker="breaker"
     )
-    schedules: Mapping[str, Schedule] | None = setting(None, types.table(_parse_schedules, "timing"), "Recurring jobs.")
+    schedules: Mapping[str, Schedule] | None = setting(
+        None, types.table(_parse_schedules, "timing"), "Recurring jobs and events."
+    )
     recovery: RecoveryRules = setting(
         RecoveryRules, types.table(RecoveryRules.parse), "Replay limits and approval rules."
     )
@@ -323,6 +325,20 @@ class Settings:
         False,
         types.BOOLEAN,
         "Store redacted exception messages, which viewers can read. A handler or ``task_defaults`` overrides this.",
+    )
+    portal: tuple[str, int] | None = setting(
+        None,
+        types.ADDRESS,
+        "``HOST:PORT`` at which ``redrive up`` serves the customer portal, without the console and API.",
+        default_text="off",
+    )
+    portal_url: str | None = setting(
+        None, types.PUBLIC_URL, "URL or path prefix at which a reverse proxy serves the customer portal."
+    )
+    portal_options: Mapping[str, Any] | None = setting(
+        None,
+        types.PORTAL_OPTIONS,
+        "Name, logo, colour and links of the portal that ``redrive up`` serves.",
     )
 
     def origin(self, name: str) -> str:

@@ -84,6 +84,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "Sent to the same URL through another destination",
         "Include them if they were lost",
     ),
+    ExclusionReason.NOT_DUE: ("Delayed event that is not due yet", "Backfill again when it is due"),
     ExclusionReason.PAYLOAD_DELETED: ("Payload deleted by ledger retention", "Publish it again with a new event ID"),
     ExclusionReason.APPLIED: ("Already took effect", "No action needed"),
     ExclusionReason.IN_DOUBT: (

@@ -1,4 +1,4 @@
-"""Runs the console and API in a background thread of the worker process."""
+"""Runs the console and API, or the portal, in a background thread of the worker process."""
 
 from __future__ import annotations
 
@@ -24,12 +24,20 @@ class AsgiServer:
 
     If ``port`` is in use, raises :class:`ConfigError` when ``only`` is true and picks a free port otherwise.
     ``trusted_proxies`` lists the networks whose forwarding headers are accepted. None uses Uvicorn's default.
+    ``name`` is the setting that has the address.
     """
 
     def __init__(
-        self, site: ASGIApp, host: str, port: int, *, only: bool, trusted_proxies: Sequence[str] | None = None
+        self,
+        site: ASGIApp,
+        host: str,
+        port: int,
+        *,
+        only: bool,
+        trusted_proxies: Sequence[str] | None = None,
+        name: str = "console",
     ) -> None:
-        self._socket = _bind_socket(host, port, exact_port=only)
+        self._socket = _bind_socket(host, port, exact_port=only, name=name)
         config = uvicorn.Config(
             site,
             lifespan="off",
@@ -41,7 +49,7 @@ class AsgiServer:
         )
         self._server = uvicorn.Server(config)
         self._thread = threading.Thread(
-            target=self._server.run, args=([self._socket],), name="redrive-console", daemon=True
+            target=self._server.run, args=([self._socket],), name=f"redrive-{name}", daemon=True
         )
         self._thread.start()
 
@@ -76,7 +84,7 @@ def under_prefix(site: ASGIApp, prefix: str) -> ASGIApp:
     return serve if prefix else site
 
 
-def _bind_socket(host: str, port: int, *, exact_port: bool) -> socket.socket:
+def _bind_socket(host: str, port: int, *, exact_port: bool, name: str) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM)
     try:
@@ -91,8 +99,8 @@ def _bind_socket(host: str, port: int, *, exact_port: bool) -> socket.socket:
     except OSError as exc:
         listener.close()
         raise ConfigError(
-            f"the console cannot listen on {host}:{port}: {exc.strerror}",
-            param="console",
-            hint="choose another address, such as --console 127.0.0.1:8788, or use --console off",
+            f"the {name} cannot listen on {host}:{port}: {exc.strerror}",
+            param=name,
+            hint=f"choose another address, such as --{name} 127.0.0.1:8790, or use --{name} off",
         ) from None
     return listener

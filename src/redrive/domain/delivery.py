@@ -117,7 +117,7 @@ class Lease(NamedTuple):
     event_type: str | None
     occurred_at: int | None
     options: str | None = None
-    """The job's encoded options, if it has any. See :mod:`redrive.domain.job_options`."""
+    """The job's encoded options or the event's version, if any. See :mod:`redrive.domain.job_options`."""
 
 
 LeaseKey = tuple[int, int, int]
@@ -196,6 +196,15 @@ class EventToInsert(NamedTuple):
     destination: str | None = None
     """Restricts the event to one destination. None means all subscribers."""
     ordering: Ordering | None = None
+    version: int | None = None
+    """The publisher's version of the payload. Unlike ``envelope_version``, it means nothing to workers."""
+    delay_us: int = 0
+    available_at: int | None = None
+
+    def delayed_until(self, now: int) -> int | None:
+        """Return when the event is due if it is accepted at ``now``, or None if it is due at once."""
+        due_at = now + self.delay_us if self.available_at is None else self.available_at
+        return due_at if due_at > now else None
 
 
 class AcceptResult(enum.StrEnum):

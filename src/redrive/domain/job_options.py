@@ -154,6 +154,11 @@ def options_of(text: str | None) -> JobOptions:
     return NO_OPTIONS if text is None else decode_options(text)[0]
 
 
+def event_version_of(text: str | None) -> int | None:
+    """Return the payload version in a webhook's lease. A claim returns it in the format of a job's options."""
+    return None if text is None else json.loads(text).get("event_version")
+
+
 def metadata_of(text: str | None) -> dict[str, Any]:
     """Return a new dictionary with the metadata in a job's stored options."""
     metadata: dict[str, Any] = json.loads(options_of(text).metadata or "{}")

@@ -53,6 +53,8 @@ class ExclusionReason(enum.StrEnum):
     """The destination of a backfill already has a delivery of the event."""
     ALREADY_RECEIVED = "already_received"
     """The URL of a backfill's destination has received the event through another destination, or is about to."""
+    NOT_DUE = "not_due"
+    """The event is delayed, and a backfill would send it early."""
     PAYLOAD_DELETED = "payload_deleted"
     """Ledger retention has deleted the payload of the event to resend."""
     IN_FLOW = "in_flow"

@@ -80,6 +80,12 @@ class Schedule:
     overlap: Overlap = Overlap.BUFFER_ONE
     jitter_us: int = 0
     """Maximum delay added to a run. The delay is derived from the schedule's name and the due time."""
+    event_type: str | None = None
+    """Type of the event that each run publishes instead of enqueuing a job. The handler is then ``webhook``."""
+    destination: str | None = None
+    """Name or ID of the only destination that gets the event."""
+    version: int | None = None
+    """Version of the event's payload."""
 
 
 def elapsed_due_times(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], bool]:

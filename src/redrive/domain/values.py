@@ -120,6 +120,21 @@ _DURATION_PART = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))? ?(ms|us|[wdhms])
 _BARE_NUMBER = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))?", re.ASCII)
 
 
+def check_event_version(value: object, param: str = "version") -> int:
+    """Validate the version of an event's payload, or raise :class:`InvalidInput`."""
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= 32767:
+        raise InvalidInput(f"{param} must be an integer from 1 to 32767", param=param)
+    return int(value)
+
+
+def due_time_us(at: datetime, now: int) -> int:
+    """Convert the ``at`` of a job or event to Unix microseconds, or raise :class:`InvalidInput`."""
+    due_at = utc_us(at, "at")
+    if due_at - now > TEN_YEARS:
+        raise InvalidInput("at is more than ten years in the future", param="at")
+    return due_at
+
+
 def utc_us(value: datetime, param: str = "at") -> int:
     """Convert a timezone-aware datetime to Unix microseconds. Raises :class:`InvalidInput` if it is naive."""
     if not isinstance(value, datetime):

@@ -103,6 +103,12 @@ FEATURES: Final = (
         "delivery", "new.envelope_version IN (2, 3) AND new.handler LIKE 'queue.%'",
     ),
     UNDECLARED_HOLDS,
+    Feature("versioned_events", "0.7.0.dev1", "versioned events", True, "event", "new.payload_version IS NOT NULL"),
+    Feature("delayed_events", "0.7.0.dev1", "delayed events", False, "event", "new.delayed_until IS NOT NULL"),
+    Feature(
+        "event_schedules", "0.7.0.dev1", "schedules of events created at run time", False,
+        "tenant_schedule", "new.event_type IS NOT NULL", "event_type",
+    ),
 )  # fmt: skip
 
 

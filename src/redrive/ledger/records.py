@@ -88,6 +88,8 @@ class DeliveryView(Record):
     """Number of requests in this generation that were throttled and so are not counted in ``attempt``."""
     lock: str | None = None
     sequence: str | None = None
+    event_version: int | None = None
+    """Version of the event's payload, if the publisher set one."""
 
     @property
     def display_key(self) -> str:
@@ -105,8 +107,8 @@ class DeliveryView(Record):
         (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *remaining) = row
         (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *remaining) = remaining
         (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *remaining) = remaining
-        (envelope, policy, worker, started_at, leased_until, *order_keys) = remaining
-        lock, sequence = order_keys or (None, None)
+        (envelope, policy, worker, started_at, leased_until, *remaining) = remaining
+        lock, sequence, event_version = (*remaining, None, None, None)[:3]
         return cls(
             id=to_text("dlv", delivery_id),
             handler=handler,
@@ -141,6 +143,7 @@ class DeliveryView(Record):
             lease_expires_at=leased_until,
             lock=lock,
             sequence=sequence,
+            event_version=event_version,
         )
 
 

@@ -22,8 +22,7 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.schedule import Schedule, format_due_time
-from redrive.domain.units import TEN_YEARS
-from redrive.domain.values import check_label, check_slug, duration_us, utc_us
+from redrive.domain.values import check_label, check_slug, due_time_us, duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.process.running_job import running_job
 from redrive.worker.jobs import JobHandler
@@ -129,7 +128,7 @@ def prepare_job(
         CURRENT_VERSION if known is None else known.write_version,
         known.priority if known is not None and type(spec.priority) is UnsetPriority else int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
-        None if spec.at is None else _parse_due_time(spec.at, clock),
+        None if spec.at is None else due_time_us(spec.at, clock()),
         _NOT_HELD,
         identity.key_text(key),
     )
@@ -248,10 +247,3 @@ def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
     return policy
-
-
-def _parse_due_time(at: datetime, clock: Callable[[], int]) -> int:
-    due = utc_us(at, "at")
-    if due - clock() > TEN_YEARS:
-        raise InvalidInput("at is more than ten years in the future", param="at")
-    return due

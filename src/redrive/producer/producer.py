@@ -476,6 +476,9 @@ class Producer(ReportsWrongTypes):
         destination: str | None = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        delay: timedelta | float | str | None = None,
+        at: datetime | None = None,
+        version: int | None = None,
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -501,12 +504,15 @@ class Producer(ReportsWrongTypes):
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
 
         Raises:
-            Conflict: ``event_id`` was already used with a different type, payload or destination.
+            Conflict: ``event_id`` was already used with a different type, payload, version or destination.
             NotFound: The tenant has no such ``destination``.
             TooMuchWaiting: A queue depth limit was reached.
             InvalidInput: An argument is invalid, or the payload is too large.
@@ -523,6 +529,9 @@ class Producer(ReportsWrongTypes):
             destination,
             sequence=sequence,
             on_dead=on_dead,
+            delay=delay,
+            at=at,
+            version=version,
         )
         return self.publish_many([event], connection=connection)[0]
 
@@ -596,7 +605,9 @@ class Producer(ReportsWrongTypes):
             job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
-        event = _webhooks().Event(view.event_type, payload, key, view.tenant, view.scope, view.content_type)
+        event = _webhooks().Event(
+            view.event_type, payload, key, view.tenant, view.scope, view.content_type, version=view.event_version
+        )
         request = self._event_request([event], None)
         targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]
         return replace(request, path=ENGINES_PATH, events=targeted_events)

@@ -19,7 +19,9 @@ from redrive.webhooks.signing import HMAC_PREFIX, TOLERANCE_S, SignatureInvalid,
 DUPLICATE: Final[Mapping[str, str]] = {DUPLICATE_HEADER.title(): "true"}
 """Response header that reports a duplicate message. Send it with the same status as the original response."""
 
-_RELEVANT_HEADERS: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
+_RELEVANT_HEADERS: Final = frozenset(
+    (*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type", "redrive-event-version")
+)
 _LENGTH_PATTERN: Final = re.compile(r"[0-9]{1,15}")
 _RAW_BODY_HINT: Final = "pass the raw body; for example request.get_data(), await request.body() or request.body"
 
@@ -44,6 +46,8 @@ class Message:
     """The ``redrive-event-id`` header. Not covered by the signature."""
     event_type: str | None = None
     """The ``redrive-event-type`` header. Not covered by the signature."""
+    event_version: int | None = None
+    """The ``redrive-event-version`` header, or None if it is absent or malformed. Not covered by the signature."""
 
     def json(self) -> Any:
         """Parse the body as JSON. Raises :class:`ValueError` if it is invalid."""
@@ -90,12 +94,14 @@ def verify(
         if error.reason != "no_match":
             raise
         raise _mismatch_error(key_list, header_values, raw_body, endpoint_id) from None
+    version = header_values.get("redrive-event-version", "")
     return Message(
         header_values["webhook-id"],
         int(header_values["webhook-timestamp"]),
         raw_body,
         header_values.get("redrive-event-id"),
         header_values.get("redrive-event-type"),
+        event_version=int(version) if version.isdecimal() and len(version) <= 5 else None,
     )
 
 

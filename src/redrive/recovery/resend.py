@@ -206,7 +206,7 @@ def build_preview(
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}
     excluded, reasons, tenants = Counter[tuple[str, str]](), Counter[str](), set[str]()
-    for match in _matches(tx, selection, actor):
+    for match in _matches(tx, now, selection, actor):
         tenants.add(match.tenant)
         if reason := exclusion(match):
             reasons[reason.value] += 1
@@ -248,7 +248,7 @@ def _copies_in_order(tx: Tx, matches: Sequence[_Match]) -> tuple[ResendItem, ...
     return tuple(sequenced[next(in_order)] if match.has_sequence else match.copy for match in matches)
 
 
-def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
+def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match]:
     """Yield the selected deliveries, or the selected events of a backfill."""
     from redrive.ledger.queries import events, search  # importing SQLAlchemy doubles CLI startup time
 
@@ -274,7 +274,8 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     if selection.backfill and target is not None:
         for event in events.backfill(tx, filters, target.tenant, target.destination_id):
             copy = ResendItem(event.id, target.destination_id, None)
-            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, event.exclusion)
+            exclusion = event.exclusion or (ExclusionReason.NOT_DUE if (event.delayed_until or 0) > now else None)
+            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion)
         return
     after = None
     while True:

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.config.alert_target import resolve_alert_target
-from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
+from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
@@ -103,8 +103,8 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield pool_discovery(host.discover_pools)
     if app.known_schedules:
         yield _Schedules(create_scheduler(app, host.number))
-    if app.job_handlers and app._runs_schedules:
-        tick = in_thread(TenantScheduler(app.ledger, app.job_handlers, app._prepare_runs).tick)
+    if app._runs_schedules:
+        tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app._prepare_runs).tick)
         yield FunctionDuty(
             DutyKind.TENANT_SCHEDULES, TENANT_SCHEDULES_INTERVAL_S, tick, signal=WorkSignal.TENANT_SCHEDULES
         )
@@ -150,7 +150,8 @@ def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
-    prepare = app._prepare_runs if app.hooks.registered.enqueue else None
+    has_events = any(schedule.event_type for schedule in app.known_schedules.values())
+    prepare = app._prepare_runs if has_events or app.hooks.registered.enqueue else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
 
 
@@ -165,7 +166,7 @@ def schedules_retention(app: Application) -> bool:
 def check_schedules(app: Application) -> None:
     """Raise :class:`ConfigError` if a schedule needs a handler or setting that the application lacks."""
     for schedule in app.known_schedules.values():
-        if schedule.handler not in app.job_handlers:
+        if schedule.event_type is None and schedule.handler not in app.job_handlers:
             raise ConfigError(
                 f"schedule {schedule.name!r} runs handler {schedule.handler!r}, which this application does not have",
                 param="schedules",

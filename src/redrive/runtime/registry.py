@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
@@ -309,9 +310,18 @@ class HandlerRegistry(Producer):
 
     @contextlib.contextmanager
     def _prepare_runs(self, runs: Sequence[ScheduledRun]) -> Iterator[InsertRuns]:
-        """Run the enqueue middleware around a block that commits scheduled runs. Queue depth limits do not apply."""
+        """Run the enqueue middleware around a block that commits scheduled runs. Queue depth limits do not apply.
+
+        The runs share one handler. Events have no middleware.
+        """
         if not runs:
             yield lambda tx, now: []
+            return
+        if runs[0].schedule.event_type is not None:
+            from redrive.producer.scheduled_events import publish_runs, scheduled_event
+
+            events = [scheduled_event(run.schedule, run.due_at) for run in runs]
+            yield partial(publish_runs, self.ledger, self._event_request(events, None), runs)
             return
         specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
         with fresh_connections(thread_ends=True), self._enqueue_middleware(specs) as chain:

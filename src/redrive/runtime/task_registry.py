@@ -95,7 +95,14 @@ class TaskRegistry(HandlerRegistry):
         return dump_object(value)
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
-        """Raise :class:`InvalidInput` if the schedule's handler is unknown or cannot accept its payload."""
+        """Raise if the schedule's handler or destination is unknown, or its payload is invalid."""
+        if schedule.event_type is not None:
+            from redrive.ledger.tables.event_targets import resolve_destinations
+            from redrive.producer.scheduled_events import scheduled_event
+
+            request = self._event_request([scheduled_event(schedule, 0)], None)
+            self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
+            return
         handler = self.job_handlers.get(schedule.handler)
         if handler is None:
             if allow_unknown:

@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, Final
 
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.options import Option, errors_at, one_of, optional, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.schedule import CatchUp, Overlap, Schedule
 from redrive.domain.timing import Cron, Every
-from redrive.domain.values import check_label, check_slug, duration_us
+from redrive.domain.values import check_event_type, check_event_version, check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
@@ -32,8 +33,11 @@ OPTIONS: Final = {
     "every": Option(optional(duration_us), 'A fixed interval, such as ``"15m"``.'),
     "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
     "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),
-    "payload": Option(_payload, "The job's payload. redrive adds the key ``due``.", {}),
-    "tenant": Option(check_label, "Tenant that owns the job.", "default"),
+    "event_type": Option(optional(check_event_type), "Type of an event to publish instead of running a handler."),
+    "destination": Option(optional(check_label), "Name or ID of the destination that gets the event."),
+    "version": Option(optional(check_event_version), "Version of the event's payload."),
+    "payload": Option(_payload, "The payload of the job or event. redrive adds the key ``due``.", {}),
+    "tenant": Option(check_label, "Tenant that owns the job or event.", "default"),
     "catch_up": Option(
         one_of(list(CatchUp), CatchUp),
         'Policy for [missed runs](../jobs/schedules.md#missed-runs): ``"latest"``, ``"all"`` or ``"skip"``.',
@@ -108,6 +112,27 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
     return Schedule(
         check_name(name),
         timing,
-        values["handler"] or default_handler(name),
-        *(values[key] for key in ("payload", "tenant", "catch_up", "window", "overlap", "jitter")),
+        _choose_handler(name, values),
+        window_us=values["window"],
+        jitter_us=values["jitter"],
+        **{
+            key: values[key]
+            for key in ("payload", "tenant", "catch_up", "overlap", "event_type", "destination", "version")
+        },
     )
+
+
+def _choose_handler(name: str, values: Mapping[str, Any]) -> str:
+    """Return the handler of the schedule's runs, after checking that it describes either a job or an event."""
+    if values["event_type"] is None:
+        for option in ("destination", "version"):
+            if values[option] is not None:
+                raise InvalidInput(f"{option} requires event_type", param=option)
+        return values["handler"] or default_handler(name)
+    if values["handler"] is not None:
+        raise InvalidInput("handler cannot be combined with event_type", param="handler", hint="remove one of them")
+    if values["destination"] is None:  # overlap and history follow one delivery per run
+        raise InvalidInput(
+            "event_type requires destination", param="destination", hint="name the destination that gets the event"
+        )
+    return WEBHOOK

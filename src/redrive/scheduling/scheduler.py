@@ -31,7 +31,7 @@ POLL_INTERVAL_US: Final = 2_000_000
 CHUNK_SIZE: Final = 1000
 """Maximum number of due times processed in one transaction."""
 REJECTED_RETRY_US: Final = 10_000_000
-"""Interval between attempts to enqueue a run that middleware has rejected."""
+"""Interval between attempts to enqueue a run that middleware has rejected, or whose destination is missing."""
 
 
 class _UnpreparedRuns(Conflict):
@@ -46,7 +46,7 @@ class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
     ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
-    enqueue middleware, ``prepare`` is used instead of ``deliver``.
+    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``.
     """
 
     def __init__(

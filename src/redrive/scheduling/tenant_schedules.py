@@ -14,7 +14,7 @@ from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.domain.handlers import SWEEPS, WEBHOOK
 from redrive.domain.payload import canonical_json
 from redrive.domain.schedule import MAX_START_DELAY, MAX_WAIT, DueDecision, Schedule, elapsed_due_times
-from redrive.domain.values import check_label, check_reason, check_slug, utc_us
+from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.search import Page
@@ -58,6 +58,10 @@ class TenantScheduleView(Record):
     paused_at: int | None
     paused_by: str | None
     paused_why: str | None
+    event_type: str | None = None
+    """Type of the event that each run publishes, or None if the schedule enqueues jobs."""
+    destination: str | None = None
+    version: int | None = None
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
@@ -93,11 +97,11 @@ class TenantSchedules:
         self._check_change("change a schedule")
         return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "handler"))
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "name"))
     def set(
         self,
         name: str,
-        handler: str,
+        handler: str | None = None,
         *,
         tenant: str = DEFAULT_TENANT,
         cron: str | None = None,
@@ -108,6 +112,9 @@ class TenantSchedules:
         window: timedelta | str = "1d",
         overlap: str = "buffer_one",
         jitter: timedelta | str = "0s",
+        event_type: str | None = None,
+        destination: str | None = None,
+        version: int | None = None,
         allow_unknown: bool = False,
         reason: str | None = None,
         actor: str = "library",
@@ -119,27 +126,37 @@ class TenantSchedules:
 
         Args:
             name: The schedule's name, unique within the tenant.
-            handler: Name of the handler or task that runs the jobs.
+            handler: Name of the handler or task that runs the jobs. Pass either this or ``event_type``.
             tenant: Tenant that owns the schedule and its jobs. Defaults to the caller's only tenant, or ``default``.
             cron: A cron expression. Pass either this or ``every``.
             every: A fixed interval between runs, such as ``15m``.
             timezone: The IANA time zone for ``cron``.
-            payload: Each job's payload, or a task's arguments as JSON values, up to 64 KiB. redrive adds ``due``.
+            payload: Each run's payload, or a task's arguments as JSON values, up to 64 KiB. redrive adds ``due``.
             catch_up: Which missed runs to make up: ``latest``, ``all`` or ``skip`` (none).
             window: The maximum age of a missed run that is made up.
             overlap: The action if the previous run is unfinished: ``buffer_one`` (wait for it), ``skip`` or ``allow``.
             jitter: The maximum delay added to a run, to spread load.
+            event_type: Type of an event to publish instead of running a handler. Requires ``destination``.
+            destination: Name or ID of the tenant's destination or endpoint that gets the event.
+            version: Version of the event's payload, from 1 to 32,767.
             allow_unknown: Allow a handler that this application does not have.
             reason: Explanation for the audit log.
             actor: Name recorded in the audit log.
 
         Raises:
             InvalidInput: An option is invalid, the handler is unknown, or the payload does not match the task.
+            NotFound: The tenant has no such ``destination``.
         """
         if hasattr(handler, "name"):
             raise InvalidInput("handler must be a name", param="handler", hint="for a task, pass task.name")
-        if check_slug(handler, "handler") in (*SWEEPS, WEBHOOK):
-            raise InvalidInput(f"a tenant's schedule cannot run the built-in handler {handler!r}", param="handler")
+        if handler is None and event_type is None:
+            raise InvalidInput("a schedule requires either handler or event_type", param="handler")
+        if handler in (*SWEEPS, WEBHOOK):
+            hint = "to schedule a webhook, pass event_type and destination instead" if handler == WEBHOOK else None
+            raise InvalidInput(
+                f"a tenant's schedule cannot run the built-in handler {handler!r}", param="handler", hint=hint
+            )
+        event: dict[str, Any] = {"event_type": event_type, "destination": destination, "version": version}
         schedule = build(
             name,
             handler=handler,
@@ -152,6 +169,7 @@ class TenantSchedules:
             window=window,
             overlap=overlap,
             jitter=jitter,
+            **event,
         )
         if len(body := canonical_json(schedule.payload)) > MAX_PAYLOAD_BYTES:
             raise PayloadTooLarge(
@@ -162,12 +180,12 @@ class TenantSchedules:
         self._check_job(schedule, allow_unknown, actor)
         timing = str(schedule.timing)
         rules = (schedule.catch_up.value, schedule.window_us, schedule.overlap.value, schedule.jitter_us)
-        definition = (schedule.tenant, name, handler, timing, body.decode(), *rules)
+        definition = (schedule.tenant, name, schedule.handler, timing, body.decode(), *rules)
 
         def write(tx: Tx, now: int) -> TenantScheduleView:
             first_due_at = next(schedule.timing.after(now))
             new = TenantScheduleRow(
-                *definition, revision=0, decided_at=now, next_at=first_due_at, check_at=first_due_at
+                *definition, revision=0, decided_at=now, next_at=first_due_at, check_at=first_due_at, **event
             )
             while (old := tenant_schedules.find(tx, new.tenant, name, lock=True)) is None:
                 if tenant_schedules.insert(tx, new):  # fails if a concurrent call has just created the schedule
@@ -182,10 +200,10 @@ class TenantSchedules:
                         tenant=new.tenant,
                     )
                     return _view(tx, new)
-            if old[: len(definition)] == definition:
+            if old[: len(definition)] == definition and old.event_fields() == new.event_fields():
                 return _view(tx, old)
             # Keep the progress, so that a change just after a due time does not skip its run.
-            row = TenantScheduleRow._make((*definition, *old[len(definition) :]))._replace(error=None)
+            row = TenantScheduleRow._make((*definition, *old[len(definition) :]))._replace(error=None, **event)
             if timing != old.timing:
                 row = _skip_elapsed(tx, now, old, row, DueDecision.EDITED)
             tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
@@ -403,7 +421,7 @@ def _skip_elapsed(
 
 def _audited(row: TenantScheduleRow) -> dict[str, Any]:
     """Return the definition without its payload, which the audit log must not contain."""
-    return {field: getattr(row, field) for field in _AUDITED_FIELDS}
+    return {field: getattr(row, field) for field in _AUDITED_FIELDS} | row.event_fields()
 
 
 def _target(row: TenantScheduleRow) -> str:

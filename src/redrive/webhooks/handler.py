@@ -14,6 +14,7 @@ from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable, decode_opaque
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import attempt_id, to_text
+from redrive.domain.job_options import event_version_of
 from redrive.domain.outcome import (
     OWN_FAULT,
     Category,
@@ -94,6 +95,7 @@ class WebhookHandler:
     - ``webhook-id``, ``idempotency-key``: the delivery ID, identical on every attempt.
     - ``webhook-timestamp``, ``webhook-signature``: computed per attempt, following Standard Webhooks.
     - ``redrive-event-id``, ``redrive-event-type``: identify the event.
+    - ``redrive-event-version``: the payload's version, if the event has one.
     - ``redrive-attempt`` (``generation.number``), ``redrive-attempt-id`` (unique per request): identify the attempt.
 
     ``clock`` returns Unix time in microseconds, for signing and for Retry-After dates. Workers use the database
@@ -304,6 +306,8 @@ class WebhookHandler:
             values.append(signer.sign(delivery_id, timestamp, body).encode())
         if destination.traced:
             values.append(b"" if call is None else call.header)
+        if (version := event_version_of(lease.options)) is not None:
+            extra_headers = (*extra_headers, (b"redrive-event-version", b"%d" % version))
         return template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
 
     async def _confirm(

@@ -6,7 +6,7 @@ import secrets
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
 
@@ -18,7 +18,15 @@ from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
 from redrive.domain.text_values import DumpObject, with_text_values
-from redrive.domain.values import check_event_type, check_label, tenant_name, utc_us
+from redrive.domain.values import (
+    check_event_type,
+    check_event_version,
+    check_label,
+    due_time_us,
+    duration_us,
+    tenant_name,
+    utc_us,
+)
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.tables.event_targets import resolve_destinations as resolve_destinations
@@ -46,6 +54,9 @@ class Event:
             one at a time, in the order accepted.
         on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
             until the dead letter is replayed or discarded.
+        delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+        at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+        version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
     """
 
     event_type: str
@@ -58,6 +69,9 @@ class Event:
     destination: str | None = None
     sequence: OrderKey | None = field(default=None, kw_only=True)
     on_dead: OnDead = field(default="continue", kw_only=True)
+    delay: timedelta | float | str | None = field(default=None, kw_only=True)
+    at: datetime | None = field(default=None, kw_only=True)
+    version: int | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         if type(self.tenant) is not str:
@@ -79,6 +93,8 @@ def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObje
             param="payload",
             hint="raise max_payload_bytes, or send a reference to the data",
         )
+    if event.delay is not None and event.at is not None:
+        raise InvalidInput("delay and at cannot be used together", param="delay", hint="pass only one of them")
     event_id, key = _identify(event)
     return EventToInsert(
         event_id,
@@ -93,6 +109,9 @@ def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObje
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
         None if event.destination is None else check_label(event.destination, "destination"),
         parse_ordering(None, event.sequence, event.on_dead),
+        version=None if event.version is None else check_event_version(event.version),
+        delay_us=0 if event.delay is None else duration_us(event.delay, "delay"),
+        available_at=None if event.at is None else due_time_us(event.at, time.time_ns() // 1000),
     )
 
 

@@ -89,7 +89,7 @@ class PoolPriority:
         turn, is_full = self._turn, len(claimed.leases) >= plan.size
         if turn is None:
             if self._includes_a_pool(plan):
-                self._has_backlog = is_full and any(lease.options is not None for lease in claimed.leases)
+                self._has_backlog = is_full and any(lease.options and not lease.event_id for lease in claimed.leases)
                 self._may_start_cycle = True
             return claimed
         self._may_start_cycle |= is_full

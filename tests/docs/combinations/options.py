@@ -188,4 +188,4 @@ OPTIONS = {
     "tenant": [Option(tenant="acme")],
 }
 """The variants of each option. Observers have state, so copy one before using it."""
-EVENT_OPTIONS = {"key", "sequence", "on_dead", "scope", "tenant"}
+EVENT_OPTIONS = {"key", "sequence", "on_dead", "scope", "tenant", "delay", "at"}

@@ -116,6 +116,6 @@ class EventScenario(JobScenario):
         self.receiver.close()
 
     def submit(self, spec):
-        options = {name: getattr(spec, name) for name in ("tenant", "scope", "sequence", "on_dead")}
+        options = {name: getattr(spec, name) for name in ("tenant", "scope", "sequence", "on_dead", "delay", "at")}
         event = self.app.publish("order.paid", spec.payload, event_id=spec.key, **options)
         return event.deliveries[0] if event.created else self.subject

@@ -112,6 +112,9 @@ class NewEvent:
         str | None, field_doc("Each destination gets the events with this key one at a time, in the order accepted.")
     ] = None
     on_dead: OnDeadOption = "continue"
+    delay: Time = None
+    at: datetime | None = None
+    version: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +181,9 @@ def _to_event(request: NewEvent) -> Event:
         identity,
         request.tenant,
         *other_fields,
+        delay=request.delay,
+        at=request.at,
+        version=request.version,
         sequence=request.sequence,
         on_dead=cast("OnDead", request.on_dead),
     )

@@ -245,6 +245,7 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
         ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
+        *([("payload version", str(view.event_version))] if view.event_version else []),
         *order_fields(view),
         ("generation", str(view.generation)),
         ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),

@@ -43,6 +43,13 @@ Scope = Annotated[
     str | None,
     typer.Option("--scope", help="Label for grouping deliveries within the tenant, such as a project", metavar="NAME"),
 ]
+Delay = Annotated[
+    str | None, typer.Option("--delay", help="Delay before the first attempt, such as 15m (default: none)")
+]
+DueTime = Annotated[
+    str | None,
+    typer.Option("--at", help="Earliest time of the first attempt, such as 2026-08-21T02:00Z (default: now)"),
+]
 SequenceOption = Annotated[
     str | None,
     typer.Option(
@@ -103,12 +110,8 @@ def enqueue(
             metavar="NAME",
         ),
     ] = "",
-    delay: Annotated[
-        str | None, typer.Option("--delay", help="Delay before the first attempt, such as 15m (default: none)")
-    ] = None,
-    at: Annotated[
-        str | None, typer.Option("--at", help="Earliest time to run the job, such as 2026-08-21T02:00Z (default: now)")
-    ] = None,
+    delay: Delay = None,
+    at: DueTime = None,
     priority: Annotated[
         int,
         typer.Option(
@@ -381,6 +384,16 @@ def publish(
     ] = None,
     sequence: SequenceOption = None,
     on_dead: OnDeadOption = "continue",
+    delay: Delay = None,
+    at: DueTime = None,
+    version: Annotated[
+        int | None,
+        typer.Option(
+            "--payload-version",
+            help="Version of the payload's format, sent in the redrive-event-version header (default: none)",
+            metavar="N",
+        ),
+    ] = None,
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -414,6 +427,9 @@ def publish(
             scope=scope,
             content_type=content_type,
             destination=destination,
+            delay=delay,
+            at=None if at is None else read_instant(at, "at"),
+            version=version,
             sequence=sequence,
             on_dead=cast("OnDead", on_dead),
         )

@@ -99,12 +99,12 @@ def list_(
 def _print_tenants(session: CliSession, schedules: Sequence[TenantScheduleView], now: int) -> None:
     rows: list[list[Cell]] = [
         [
-            *(view.tenant, view.name, view.handler, view.timing),
+            *(view.tenant, view.name, view.event_type or view.handler, view.timing),
             *(format_time(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)),
         ]
         for view in schedules
     ]
-    session.out.table(["TENANT", "SCHEDULE", "HANDLER", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
+    session.out.table(["TENANT", "SCHEDULE", "HANDLER OR EVENT", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
 
 
 def _print_declared(session: CliSession, schedules: Sequence[ScheduleView], now: int) -> None:

@@ -49,7 +49,7 @@ _WORKER_SETTINGS: Final = (
     "log_format",
     *_HANDLER_SETTINGS,
 )
-_SERVER_SETTINGS: Final = ("console", "public_url", "trusted_proxies", "sign_in_link", "probe")
+_SERVER_SETTINGS: Final = ("console", "public_url", "portal", "portal_url", "trusted_proxies", "sign_in_link", "probe")
 UntilIdle = Annotated[
     bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
 ]
@@ -88,18 +88,19 @@ def up(
     """Run a worker and the web console in one process.
 
     Logs unsuccessful attempts to stderr and prints a summary on exit. Ctrl-C shuts down gracefully.
+    With --portal, it also serves the customer portal at a separate address.
 
     Example: redrive up --app shop.tasks:app
     """
-    from redrive.cli.console import serve_console
+    from redrive.cli.console import serve_sites
 
     session.out.set_log_format(session.settings.log_format)
     if reload:
         return _reload(session, "up", exits_when_idle=until_idle)
     _drain_on_parent_exit(session, reloader_pipe)
     with session.out.log_failed_attempts(), _serve_probes(session) as probe_fd:
-        console = contextlib.nullcontext() if until_idle else serve_console(session)
-        return _run_worker(session, "up", until_idle, server_context=console, probe_fd=probe_fd)
+        sites = contextlib.nullcontext() if until_idle else serve_sites(session)
+        return _run_worker(session, "up", until_idle, server_context=sites, probe_fd=probe_fd)
 
 
 def worker(

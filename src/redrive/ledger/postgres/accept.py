@@ -357,6 +357,8 @@ def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, An
         "occurred_at": event.occurred_at,
         "target": event.destination,
     }
+    if event.version or event.delay_us or event.available_at:
+        header |= {"payload_version": event.version, "delay": event.delay_us, "due": event.available_at}
     if request.is_ordered and event.ordering is not None:
         header["ordering"] = event.ordering._asdict()
     if request.is_unresolved and event.destination is not None:

@@ -193,7 +193,7 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
         *(s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence),
         *(s.lane, s.priority, s.last_category, s.ambiguous, s.cancel_requested, s.deferrals, d.first_queued_at),
         *(d.first_due_at, d.content_type, d.envelope_version, sa.func.coalesce(policy, d.policy_version), name),
-        *(s.started_at, s.leased_until, *key_columns(d.seq)),
+        *(s.started_at, s.leased_until, *key_columns(d.seq), e.payload_version),
     ]
 
 

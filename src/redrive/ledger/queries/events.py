@@ -41,6 +41,7 @@ class MatchingEvent(NamedTuple):
     was_sent: bool
     """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
     was_cancelled: bool = False
+    delayed_until: int | None = None
 
     @property
     def exclusion(self) -> ExclusionReason | None:
@@ -61,7 +62,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         unindexed(tx, d.destination) == destination,
         disposition != int(Disposition.CANCELLED),
     )
-    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at)
+    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
@@ -85,7 +86,8 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
             if purged_at is not None
         }
         cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
-        for delivery_id, (event_seq, raw_id, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
+        for delivery_id, row in zip(ids, rows, strict=True):
+            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, count = row
             yield MatchingEvent(
                 id=to_text("evt", bytes(raw_id)),
                 event_type=event_type,
@@ -93,5 +95,6 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
                 is_purged=purged_at is not None,
                 was_sent=count > 0 or delivery_id in purged_ids,
                 was_cancelled=event_seq in cancelled,
+                delayed_until=delayed_until,
             )
         high = rows[-1][0]

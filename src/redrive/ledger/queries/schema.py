@@ -34,7 +34,12 @@ state: Final = _table(
     " leased_until started_at deferrals ambiguous cancel_requested route",
     "last_category",
 )
-event: Final = _table("event", "event_seq accepted_at purged_at", "event_key event_type tenant destination", "event_id")
+event: Final = _table(
+    "event",
+    "event_seq accepted_at purged_at payload_version delayed_until",
+    "event_key event_type tenant destination",
+    "event_id",
+)
 identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")

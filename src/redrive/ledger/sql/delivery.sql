@@ -11,10 +11,10 @@ SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.even
                 d.policy_version),
        (SELECT w.name FROM {schema}.worker w WHERE w.worker = s.leased_by), s.started_at, s.leased_until,
        (SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 0),
-       (SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)
+       (SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1), e.payload_version
 FROM {schema}.delivery d
 JOIN {schema}.delivery_state s ON s.seq = d.seq
-LEFT JOIN LATERAL (SELECT e.event_id, e.event_type, e.event_key FROM {schema}.event e
+LEFT JOIN LATERAL (SELECT e.event_id, e.event_type, e.event_key, e.payload_version FROM {schema}.event e
                    WHERE e.event_seq = d.event_seq OFFSET 0) AS e ON true
 WHERE d.seq = $1::bigint
 
@@ -27,7 +27,7 @@ SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.even
                 d.policy_version),
        w.name, s.started_at, s.leased_until,
        (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 0),
-       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)
+       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1), e.payload_version
 FROM delivery d
 JOIN delivery_state s ON s.seq = d.seq
 LEFT JOIN event e ON e.event_seq = d.event_seq

@@ -39,11 +39,13 @@ WHERE (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id =
 LIMIT 1
 
 -- name: endpoint_waiting_events
--- An endpoint's deliveries that are held, blocked or not yet due, unless an operator holds them.
+-- An endpoint's deliveries that are held, blocked or not yet due, unless an operator holds them or their event's delay
+-- has not passed.
 -- $1 route $2 share $3 flow $4 now
-SELECT seq FROM {schema}.delivery_state
+SELECT seq FROM {schema}.delivery_state s
 WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = $1::bigint AND share = $2::bigint AND flow = $3::bigint
   AND (hold + 0 IN (1, 3) OR (hold + 0 = 0 AND available_at + 0 > $4::bigint))
+  AND (SELECT d.first_due_at <= greatest(d.first_queued_at, $4::bigint) FROM {schema}.delivery d WHERE d.seq = s.seq)
 
 -- name: endpoints_disabled
 -- The disabled endpoints. $1 LIKE pattern of a removed name
@@ -58,7 +60,7 @@ SELECT seq, expired_at FROM (
   SELECT s.seq,
          coalesce((SELECT g.deadline_at + greatest(0, $5::bigint - g.opened_at) FROM {schema}.generation g
                    WHERE g.seq = s.seq AND g.generation = s.generation),
-                  (SELECT d.deadline_at + greatest(0, $5::bigint - d.first_queued_at) FROM {schema}.delivery d
+                  (SELECT d.deadline_at + greatest(0, $5::bigint - d.first_due_at) FROM {schema}.delivery d
                    WHERE d.seq = s.seq))
          + (SELECT CAST(coalesce(sum(t.amount), 0) AS bigint) FROM {schema}.transition t
             WHERE t.seq = s.seq AND t.generation = s.generation AND t.kind = 'age_extended') AS expired_at

@@ -4,7 +4,8 @@
 -- Schedules from a key onwards, as TenantScheduleRow. $1 tenant $2 name $3 limit
 SELECT s.tenant, s.name, s.handler, s.timing, s.payload, s.catch_up, s.window_us, s.overlap, s.jitter_us, s.revision,
        s.decided_at, s.next_at, s.check_at, s.run_seq, s.error, s.paused_at, s.paused_by, s.paused_why,
-       coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false)
+       coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false),
+       s.event_type, s.destination, s.payload_version
 FROM {schema}.tenant_schedule s
 WHERE (s.tenant, s.name) >= ($1::text, $2::text)
 ORDER BY s.tenant, s.name LIMIT $3::bigint
@@ -16,9 +17,9 @@ SELECT 1 FROM {schema}.tenant_schedule WHERE tenant = $1::text AND name = $2::te
 -- name: tenant_schedule_insert
 -- The parameters are the columns, in order.
 INSERT INTO {schema}.tenant_schedule (tenant, name, handler, timing, payload, catch_up, window_us, overlap, jitter_us,
-                                      revision, decided_at, next_at, check_at)
+                                      revision, decided_at, next_at, check_at, event_type, destination, payload_version)
 VALUES ($1::text, $2::text, $3::text, $4::text, $5::text, $6::text, $7::bigint, $8::text, $9::bigint, $10::bigint,
-        $11::bigint, $12::bigint, $13::bigint)
+        $11::bigint, $12::bigint, $13::bigint, $14::text, $15::text, $16::integer)
 ON CONFLICT (tenant, name) DO NOTHING
 
 -- name: tenant_schedule_update
@@ -27,7 +28,7 @@ UPDATE {schema}.tenant_schedule
 SET handler = $3::text, timing = $4::text, payload = $5::text, catch_up = $6::text, window_us = $7::bigint,
     overlap = $8::text, jitter_us = $9::bigint, revision = $10::bigint, decided_at = $11::bigint, next_at = $12::bigint,
     check_at = $13::bigint, run_seq = $14::bigint, error = $15::text, paused_at = $16::bigint, paused_by = $17::text,
-    paused_why = $18::text
+    paused_why = $18::text, event_type = $19::text, destination = $20::text, payload_version = $21::integer
 WHERE tenant = $1::text AND name = $2::text
 
 -- name: tenant_schedule_delete
@@ -51,7 +52,8 @@ FROM handlers h WHERE h.handler IS NOT NULL
 -- The revision check omits a row that changes during the statement, whose latest run the snapshot would not show.
 SELECT s.tenant, s.name, s.handler, s.timing, s.payload, s.catch_up, s.window_us, s.overlap, s.jitter_us, s.revision,
        s.decided_at, s.next_at, s.check_at, s.run_seq, s.error, s.paused_at, s.paused_by, s.paused_why,
-       coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false)
+       coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false),
+       s.event_type, s.destination, s.payload_version
 FROM {schema}.tenant_schedule s
 WHERE s.handler = $1::text AND s.check_at <= $2::bigint
   AND s.revision = (SELECT v.revision FROM {schema}.tenant_schedule v WHERE v.tenant = s.tenant AND v.name = s.name)

@@ -182,9 +182,10 @@ def accept_events(
     seqs = _accept_event_rows(tx, now, events)
     deliveries: list[NewDelivery] = []
     event_seqs: list[int] = []
-    for (_, fan_out), seq in zip(events, seqs, strict=True):
+    for (event, fan_out), seq in zip(events, seqs, strict=True):
         if seq is not None:
-            deliveries += fan_out
+            due_at = event.delayed_until(now)
+            deliveries += fan_out if due_at is None else [item._replace(available_at=due_at) for item in fan_out]
             event_seqs += [seq] * len(fan_out)
     results = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
     return [
@@ -216,6 +217,8 @@ def _accept_event_rows(
             now,
             len(fan_out),
             event.destination,
+            event.version,
+            event.delayed_until(now),
         )
         for n, (event, fan_out) in enumerate(events)
     ]
@@ -246,8 +249,8 @@ def _may_fail(tx: Tx, exists_query: str, ids: Sequence[bytes]) -> bool:
 
 def _handle_existing_event(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
     """Record a duplicate or conflicting publish and return the existing event's deliveries."""
-    event_seq, event_type, known_hash, destination = tx.rows(sql("event_find"), (event.event_id,))[0]
-    same_payload = (known_hash, event_type, destination) == (event.payload_hash, event.event_type, event.destination)
+    event_seq, *content = tx.rows(sql("event_find"), (event.event_id,))[0]
+    same_payload = content == [event.event_type, event.payload_hash, event.destination, event.version]
     repeats = [
         _record_repeat(tx, now, seq, delivery_id, same_payload=same_payload, path=path, producer=producer)
         for seq, delivery_id in tx.rows(sql("event_deliveries"), (event_seq,))

@@ -478,6 +478,7 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
                 return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
         assert isinstance(request, PublishRequest)
         events = resolve_destinations(tx, request.events) if request.is_unresolved else request.events
-        return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
+        with tx.savepoint() if any(event.version for event in events) else nullcontext():
+            return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
 
     return operation

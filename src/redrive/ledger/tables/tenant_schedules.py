@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Container, Iterable, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.schedule import CatchUp, DueDecision, Overlap, Schedule
 from redrive.domain.units import HOUR
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -37,6 +38,15 @@ class TenantScheduleRow(NamedTuple):
     paused_why: str | None = None
     busy: bool = False
     """Whether the latest run is unfinished. This is computed, not stored."""
+    event_type: str | None = None
+    destination: str | None = None
+    version: int | None = None
+
+    def event_fields(self) -> dict[str, Any]:
+        """Return the event's options, or nothing for a job. An older release leaves them set when it sets a handler."""
+        if self.handler != WEBHOOK:
+            return {}
+        return {"event_type": self.event_type, "destination": self.destination, "version": self.version}
 
     def definition(self) -> Schedule:
         """Parse the stored definition. Raises :class:`InvalidInput` if this host lacks its time zone."""
@@ -50,6 +60,7 @@ class TenantScheduleRow(NamedTuple):
             self.window_us,
             Overlap(self.overlap),
             self.jitter_us,
+            **self.event_fields(),
         )
 
 
@@ -72,12 +83,14 @@ def find(tx: Tx, tenant: str, name: str, *, lock: bool = False) -> TenantSchedul
 
 def insert(tx: Tx, row: TenantScheduleRow) -> bool:
     """Insert a schedule, and return False if it already exists."""
-    return tx.run(sql("tenant_schedule_insert"), row._replace(revision=_new_revision())[:13]) > 0
+    columns = row._replace(revision=_new_revision())[:13]
+    return tx.run(sql("tenant_schedule_insert"), (*columns, row.event_type, row.destination, row.version)) > 0
 
 
 def update(tx: Tx, row: TenantScheduleRow) -> None:
     """Store a locked schedule. A worker that has claimed the previous revision can no longer advance it."""
-    tx.run(sql("tenant_schedule_update"), row._replace(revision=_new_revision())[:18])
+    columns = row._replace(revision=_new_revision())[:18]
+    tx.run(sql("tenant_schedule_update"), (*columns, row.event_type, row.destination, row.version))
 
 
 def delete(tx: Tx, row: TenantScheduleRow) -> None:

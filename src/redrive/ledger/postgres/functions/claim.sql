@@ -23,7 +23,7 @@
 --
 -- The remaining parameters are the worker's round-robin positions: see select_fairly_1. The last row is not a delivery.
 -- Its info column holds the new positions and the throttling status as JSON. In the other rows, info holds the job's
--- options, or null.
+-- options, the event's version (see event_options_1), or null.
 CREATE OR REPLACE FUNCTION {schema}.reserve_3(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                               lease_us bigint, since bigint, lost boolean, solo boolean,
                                               at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
@@ -61,7 +61,10 @@ BEGIN
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
-    RETURN QUERY SELECT a.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
+    RETURN QUERY SELECT a.*, CASE WHEN a.event_id IS NULL
+                   THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
+                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                         WHERE e.event_id = a.event_id) END
                  FROM {schema}.adopt_1(by_worker, lease_us, since) a;
     IF FOUND THEN
       RETURN;
@@ -128,7 +131,10 @@ BEGIN
   selected := c.selected;
   IF c.leased <> '{}' THEN
     c.leased := c.leased || {schema}.lease_2(c);
-    RETURN QUERY SELECT l.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
+    RETURN QUERY SELECT l.*, CASE WHEN l.event_id IS NULL
+                   THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
+                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                         WHERE e.event_id = l.event_id) END
                  FROM {schema}.leases_1(c.leased) l;
   ELSIF selected <> '{}' THEN
     -- This is lease_2 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
@@ -149,7 +155,8 @@ BEGIN
                 ELSE (SELECT h.policy_version FROM {schema}.generation h
                       WHERE h.seq = s.seq AND h.generation = s.generation) END,
            e.event_id, e.event_type, e.occurred_at, s.available_at,
-           CASE WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
+           CASE WHEN e.payload_version IS NOT NULL THEN {schema}.event_options_1(e.payload_version)
+                WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
                 THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = s.seq) END
     FROM (SELECT * FROM leased l ORDER BY l.priority, l.available_at, l.seq) s
     JOIN {schema}.delivery d ON d.seq = s.seq LEFT JOIN {schema}.event e ON e.event_seq = d.event_seq
@@ -187,6 +194,12 @@ BEGIN
   RETURN NEXT;
 END
 $$;
+
+-- Encode an event's payload version in the format of a job's options, which every release can parse. Null stays null.
+CREATE OR REPLACE FUNCTION {schema}.event_options_1(payload_version int) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT '{"priority":2,"event_version":' || payload_version::text || '}'
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.event_options_1 TO PUBLIC;   -- see claim_parking.sql
 
 -- Start a claim for want deliveries. It has no room while all work is paused or blocked.
 CREATE OR REPLACE FUNCTION {schema}.new_claim_1(by_worker int, lease_us bigint, now_us bigint, want int, gated boolean,

@@ -82,12 +82,14 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             tenant text DEFAULT 'default', scope text DEFAULT NULL,
                                             content_type text DEFAULT 'application/json',
                                             occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
-                                            body bytea DEFAULT NULL)
+                                            body bytea DEFAULT NULL, delay interval DEFAULT NULL,
+                                            at timestamptz DEFAULT NULL, version integer DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
 BEGIN
   event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
+  event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), '');
   RETURN QUERY
   SELECT {schema}.to_text('evt', event.id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
@@ -109,8 +111,13 @@ BEGIN
          string_agg(s.bytes, decode('', 'hex') ORDER BY s.n) AS bodies, array_agg(s.stop ORDER BY s.n) AS ends
   INTO batch
   FROM (
-    SELECT b.n, e.*, sum(octet_length(e.bytes)) OVER (ORDER BY b.n)::integer AS stop
-    FROM {schema}.batch_of(items, '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body}')
+    SELECT b.n, e.id, e.hash, e.bytes, sum(octet_length(e.bytes)) OVER (ORDER BY b.n)::integer AS stop,
+           {schema}.with_event_options(
+             e.head, {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
+             {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
+             {schema}.member_of(b.members, b.vals, 'version'), b.place) AS head
+    FROM {schema}.batch_of(
+           items, '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version}')
            AS b,
          LATERAL {schema}.event_of(
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),

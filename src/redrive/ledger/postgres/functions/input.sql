@@ -290,7 +290,6 @@ DECLARE
   max_age      bigint;
   due          bigint;
   wait         bigint := 0;
-  ten_years    CONSTANT bigint := 316224000000000;    -- 3660 days
 BEGIN
   PERFORM {schema}.check_slug(handler, place || 'handler');
   PERFORM {schema}.check_label(tenant, place || 'tenant');
@@ -305,8 +304,6 @@ BEGIN
     PERFORM {schema}.bad_input(place || 'webhooks cannot be enqueued as jobs', 'use publish()');
   ELSIF priority IS NULL OR priority NOT BETWEEN 0 AND 3 THEN
     PERFORM {schema}.bad_input(place || 'priority must be 0, 1, 2 or 3');
-  ELSIF delay IS NOT NULL AND at IS NOT NULL THEN
-    PERFORM {schema}.bad_input(place || 'delay and at cannot be used together', 'pass only one of them');
   END IF;
   SELECT h.envelope_version, h.policy_version, h.max_attempts, h.max_age
   INTO envelope, policy_version, max_attempts, max_age
@@ -318,17 +315,8 @@ BEGIN
     PERFORM {schema}.bad_input(place || 'no worker has registered a handler "' || handler || '"',
       'check the name, start a worker that has this handler, or pass a retry policy ({} for the default)');
   END IF;
-  IF delay IS NOT NULL THEN
-    wait := round(extract(epoch FROM delay) * 1000000)::bigint;
-    IF wait < 0 OR wait > ten_years THEN
-      PERFORM {schema}.bad_input(place || 'delay must be zero to ten years');
-    END IF;
-  END IF;
-  IF at IS NOT NULL THEN
-    due := {schema}.instant_us(at, place || 'at');
-    IF due - {schema}.clock_us() > ten_years THEN
-      PERFORM {schema}.bad_input(place || 'at is more than ten years in the future');
-    END IF;
+  IF delay IS NOT NULL OR at IS NOT NULL THEN
+    SELECT t.wait, t.due INTO wait, due FROM {schema}.timing_of(delay, at, place) AS t;
   END IF;
   id := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, place || 'key'));
   key_shown := {schema}.key_text(key);
@@ -391,3 +379,45 @@ BEGIN
     'occurred_at', {schema}.instant_us(occurred_at, place || 'occurred_at'))::text;
 END
 $$;
+
+-- Validate the delay or due time of a job or event, and convert it to microseconds.
+CREATE OR REPLACE FUNCTION {schema}.timing_of(delay interval, at timestamptz, place text, OUT wait bigint, OUT due bigint)
+LANGUAGE plpgsql AS $$
+DECLARE
+  ten_years CONSTANT bigint := 316224000000000;    -- 3660 days
+BEGIN
+  IF delay IS NOT NULL AND at IS NOT NULL THEN
+    PERFORM {schema}.bad_input(place || 'delay and at cannot be used together', 'pass only one of them');
+  END IF;
+  wait := 0;
+  IF delay IS NOT NULL THEN
+    wait := round(extract(epoch FROM delay) * 1000000)::bigint;
+    IF wait < 0 OR wait > ten_years THEN
+      PERFORM {schema}.bad_input(place || 'delay must be zero to ten years');
+    END IF;
+  END IF;
+  IF at IS NOT NULL THEN
+    due := {schema}.instant_us(at, place || 'at');
+    IF due - {schema}.clock_us() > ten_years THEN
+      PERFORM {schema}.bad_input(place || 'at is more than ten years in the future');
+    END IF;
+  END IF;
+END
+$$;
+
+-- Validate an event's timing and payload version, and add them to a head from event_of.
+CREATE OR REPLACE FUNCTION {schema}.with_event_options(head text, delay interval, at timestamptz, version json, place text)
+RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  digits CONSTANT text := nullif({schema}.bare(version), 'null');
+BEGIN
+  IF delay IS NULL AND at IS NULL AND digits IS NULL THEN
+    RETURN head;
+  ELSIF digits COLLATE "C" !~ '^[1-9][0-9]{0,4}$' OR lpad(digits, 5, '0') COLLATE "C" > '32767' THEN
+    PERFORM {schema}.bad_input(place || 'version must be an integer from 1 to 32767');
+  END IF;
+  RETURN (SELECT head::jsonb || jsonb_build_object('payload_version', digits::integer, 'delay', t.wait, 'due', t.due)
+          FROM {schema}.timing_of(delay, at, place) AS t);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options TO PUBLIC;   -- see submit.sql

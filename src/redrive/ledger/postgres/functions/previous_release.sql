@@ -6,6 +6,56 @@ LANGUAGE sql AS $$
   SELECT {schema}.lease_2({schema}.add_selected_1({schema}.new_claim_1(by_worker, lease_us, now_us, 0, false), got, NULL, NULL))
 $$;
 
+-- 0.6.0 refuses a ledger without this function.
+CREATE OR REPLACE FUNCTION {schema}.known_events_2(ids bytea)
+RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text)
+LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY
+  SELECT x.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination FROM {schema}.known_events_3(ids) x;
+END
+$$;
+
+-- The publish() of 0.6.0 has fewer parameters, so a call would match both it and the current one. Renaming it keeps
+-- running calls and dependent objects working. The current function gets its privileges.
+DO $$
+DECLARE
+  old_function constant regprocedure :=
+    to_regprocedure('{schema}.publish(text, json, json, text, text, text, timestamptz, text, bytea)');
+  old_acl      constant aclitem[] := (SELECT coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE oid = old_function);
+  new_acl      aclitem[];
+  command      text;
+BEGIN
+  IF old_function IS NULL THEN
+    RETURN;
+  END IF;
+  EXECUTE format('ALTER FUNCTION %s RENAME TO publish_0', old_function);
+  SELECT coalesce(proacl, acldefault('f', proowner)) INTO new_acl FROM pg_proc WHERE oid = to_regproc('{schema}.publish');
+  FOR command IN
+    SELECT format(s.template, coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'),
+                  CASE WHEN a.is_grantable THEN 'WITH GRANT OPTION' END)
+    FROM (VALUES (1, 'REVOKE ALL ON FUNCTION {schema}.publish FROM %s', new_acl),
+                 (2, 'GRANT EXECUTE ON FUNCTION {schema}.publish TO %s %s', old_acl)) s (step, template, acl),
+         unnest(s.acl) i (item), aclexplode(ARRAY[i.item]) a
+    WHERE new_acl <> old_acl ORDER BY s.step
+  LOOP
+    EXECUTE command;
+  END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.publish_0(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
+                                              tenant text DEFAULT 'default', scope text DEFAULT NULL,
+                                              content_type text DEFAULT 'application/json',
+                                              occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
+                                              body bytea DEFAULT NULL)
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+BEGIN
+  RETURN QUERY
+  SELECT * FROM {schema}.publish(event_type, payload, event_id, tenant, scope, content_type, occurred_at, environment, body);
+END
+$$;
+
 -- 0.2.0 cannot handle a refused result, so queue depth limits are not enforced.
 CREATE OR REPLACE FUNCTION {schema}.accept_1(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
                                              hashes bytea, payloads bytea, ends int[], policies text, path text,

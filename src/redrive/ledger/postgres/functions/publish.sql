@@ -2,7 +2,7 @@
 
 -- Insert events, with one delivery for each of the tenant's destinations that subscribes to the event type. A duplicate
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
--- event to one destination. The other parameters are as in accept_2.
+-- event to one destination, and due or delay postpones it. The other parameters are as in accept_2.
 --
 -- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
 -- rows from a CTE even when the batch has hundreds of events.
@@ -41,12 +41,13 @@ BEGIN
     BEGIN
       WITH head AS MATERIALIZED (
         SELECT h.*, nextval('{schema}.event_seq') AS event_seq, substr(ids, 16 * h.o::int - 15, 16) AS event_id,
+               nullif(greatest(coalesce(h.due, now_us + h.delay), now_us), now_us) AS delayed_until,
                substr(hashes, wide * (h.o::int - 1) + 1, wide) AS payload_hash,
                substr(payloads, coalesce(ends[h.o - 1], 0) + 1, ends[h.o] - coalesce(ends[h.o - 1], 0)) AS payload
         FROM ROWS FROM (json_to_recordset(heads::json) AS (
                key text, type text, tenant text, scope text, content_type text, envelope_version int,
-               occurred_at bigint, target text)) WITH ORDINALITY
-             h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, o)
+               occurred_at bigint, target text, payload_version int, delay bigint, due bigint)) WITH ORDINALITY
+             h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, payload_version, delay, due, o)
       ), pair AS (
         SELECT DISTINCT h.tenant, h.type FROM head h
       ), subscriber AS MATERIALIZED (
@@ -63,12 +64,14 @@ BEGIN
         SELECT s.tenant, s.type, s.version, count(*)::int AS width FROM subscriber s GROUP BY 1, 2, 3
       ), new AS (
         INSERT INTO {schema}.event (event_seq, accepted_at, occurred_at, envelope_version, fan_out, event_id, event_key,
-                                    event_type, tenant, scope, content_type, payload_hash, payload, destination)
+                                    event_type, tenant, scope, content_type, payload_hash, payload, destination,
+                                    payload_version, delayed_until)
         SELECT h.event_seq, now_us, h.occurred_at, h.envelope_version,
                CASE WHEN h.target IS NULL THEN coalesce(f.width, 0)
                     ELSE (SELECT count(*) FROM subscriber s
                           WHERE s.destination_id = h.target AND s.tenant = h.tenant AND s.type = h.type) END,
-               h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload, h.target
+               h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload, h.target,
+               h.payload_version, h.delayed_until
         FROM head h
         LEFT JOIN fan f ON f.tenant = h.tenant AND f.type = h.type AND f.version = h.envelope_version
         WHERE refused = '{}' OR calls[h.o] <> ALL (refused)
@@ -76,12 +79,12 @@ BEGIN
         ON CONFLICT (event_id) DO NOTHING
         RETURNING event.event_seq
       ), item AS MATERIALIZED (
-        SELECT nextval('{schema}.delivery_seq') AS seq, w.*, now_us + w.max_age AS deadline_at,
+        SELECT nextval('{schema}.delivery_seq') AS seq, w.*, w.due_at + w.max_age AS deadline_at,
                {schema}.webhook_delivery_id(w.tenant, w.event_id, w.destination_id) AS delivery_id,
                CASE WHEN w.enabled = 1 THEN 0 ELSE 1 END AS hold
         FROM (SELECT h.event_seq, h.event_id, h.key, h.tenant, h.content_type, h.envelope_version, h.payload_hash,
                      coalesce(h.scope, s.scope) AS scope, s.destination_id, s.enabled, s.policy_version, s.max_attempts,
-                     s.max_age, s.route, s.flow, s.share
+                     s.max_age, s.route, s.flow, s.share, coalesce(h.delayed_until, now_us) AS due_at
               FROM head h
               JOIN subscriber s ON s.tenant = h.tenant AND s.type = h.type AND s.version = h.envelope_version
                                AND s.destination_id = coalesce(h.target, s.destination_id)
@@ -98,14 +101,15 @@ BEGIN
         INSERT INTO {schema}.delivery (seq, event_seq, policy_version, deadline_at, first_queued_at, first_due_at,
                                        max_attempts, envelope_version, first_hold, delivery_id, payload_hash, handler,
                                        tenant, scope, destination, key, content_type)
-        SELECT i.seq, i.event_seq, i.policy_version, i.deadline_at, now_us, now_us, i.max_attempts, i.envelope_version,
+        SELECT i.seq, i.event_seq, i.policy_version, i.deadline_at, now_us, i.due_at, i.max_attempts, i.envelope_version,
                i.hold, i.delivery_id, i.payload_hash, 'webhook', i.tenant, i.scope, i.destination_id, i.key,
                i.content_type
         FROM made i ORDER BY i.seq
       ), state AS (
         INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation,
                                              attempt, max_attempts, lane, priority, disposition, hold, stage)
-        SELECT i.seq, i.route, i.flow, i.share, i.deadline_at, now_us, 0, 0, 0, i.max_attempts, 0, 2, 0, i.hold, 0
+        SELECT i.seq, i.route, i.flow, i.share, i.deadline_at, i.due_at, 0, 0, 0, i.max_attempts, 0, 2, 0, i.hold,
+               (i.due_at > now_us)::int
         FROM made i ORDER BY i.seq
       )
       SELECT (SELECT array_agg(h.event_seq ORDER BY h.o) FROM head h), (SELECT array_agg(new.event_seq) FROM new),
@@ -117,16 +121,17 @@ BEGIN
         SELECT array_agg(x.event_seq ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed)
                                 OR ((x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
-                                     OR x.event_type <> i.type OR x.destination IS DISTINCT FROM i.target)
+                                     OR x.event_type <> i.type OR x.destination IS DISTINCT FROM i.target
+                                     OR x.payload_version IS DISTINCT FROM i.payload_version)
                                     AND NOT i.seq = ANY (fresh)) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.event_seq IS NULL THEN 'created'
                               WHEN x.event_seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.accepted_at >= again_us THEN 'again'
                               ELSE 'duplicate' END ORDER BY i.o)
         INTO known, verdicts
-        FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text))
-             WITH ORDINALITY i (seq, type, target, o)
-        LEFT JOIN {schema}.known_events_2(ids) x ON x.o = i.o;
+        FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text, payload_version int))
+             WITH ORDINALITY i (seq, type, target, payload_version, o)
+        LEFT JOIN {schema}.known_events_3(ids) x ON x.o = i.o;
         -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
@@ -211,17 +216,19 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.known_events_2(ids bytea)
-RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text)
+CREATE OR REPLACE FUNCTION {schema}.known_events_3(ids bytea)
+RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
+               payload_version int)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
   RETURN QUERY
-  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination
+  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination, x.payload_version
   FROM generate_series(1, length(ids) / 16) k (o)
   JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.known_events_3 TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.deliveries_of_1(events bigint[])
 RETURNS TABLE (event_seq bigint, seq bigint, delivery_id bytea) LANGUAGE plpgsql

@@ -1,0 +1,65 @@
+"""Schedules that publish an event, in an application without handlers."""
+
+import json
+
+import pytest
+
+from redrive import InvalidInput, NotFound
+from redrive.scheduling.definition import build
+
+pytestmark = pytest.mark.promise("event-schedule")
+REPORT = {"every": "1h", "event_type": "report.due", "tenant": "acme"}
+
+
+@pytest.mark.full_except("sqlite")
+def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saas):
+    endpoint, _ = (saas.acme.create(saas.hooks.url(path)) for path in ("/jobs", "/other"))
+    schedules = {
+        "broken": REPORT | {"destination": "missing"},
+        "report": REPORT | {"destination": endpoint.id, "version": 2, "payload": {"days": 7}, "overlap": "skip"},
+    }
+    saas.hooks.answers["/jobs"] = 500
+    with saas.application(schedules=schedules) as app:
+        for _ in range(3):
+            app.run(burst=True)
+            saas.clock.advance("1h")
+        skipped, run = app.schedules.history("report")
+        assert not app.schedules.history("broken", decision="run")
+    assert (skipped.decision, saas.received()) == ("overlap_skipped", [run.delivery] * 2)
+    path, headers, body = saas.hooks.seen[0]
+    assert (path, headers["redrive-event-type"], headers["redrive-event-version"]) == ("/jobs", "report.due", "2")
+    assert json.loads(body).keys() == {"days", "due"}
+
+
+def test_tenants_schedules_are_isolated_and_keep_a_run_that_reaches_nobody(saas):
+    schedules = saas.app.tenant_schedules
+    acme = saas.acme.create(saas.hooks.url("/acme"))
+    zenith = saas.zenith.create(saas.hooks.url("/zenith"), event_types=["order.paid"])
+    with pytest.raises(NotFound):
+        schedules.set("report", **REPORT, destination=zenith.id)
+    for version in (1, 2, 2):
+        schedules.set("report", **REPORT, destination=acme.id, version=version)
+    assert len(saas.audited("schedule.changed")) == 1
+    schedules.set("report", **REPORT | {"tenant": "zenith"}, destination=zenith.id)
+    saas.work(after="1h")
+    assert [(path, headers["redrive-event-version"]) for path, headers, _ in saas.hooks.seen] == [("/acme", "2")]
+    assert "report.due" in schedules.get("report", tenant="zenith").error
+    saas.zenith.update(zenith, event_types=["report.due"])
+    saas.work(after="1m")
+    assert saas.received("/zenith") == [schedules.get("report", tenant="zenith").last.delivery]
+    assert schedules.set("report", "job", tenant="acme", every="1h", allow_unknown=True).event_type is None
+
+
+@pytest.mark.parametrize(
+    ("options", "param"),
+    [
+        ({"event_type": "a"}, "destination"),
+        ({"destination": "jobs"}, "destination"),
+        ({"version": 2}, "version"),
+        ({"event_type": "a", "destination": "jobs", "handler": "job"}, "handler"),
+    ],
+)
+def test_schedule_describes_either_a_job_or_an_event(options, param):
+    with pytest.raises(InvalidInput) as error:
+        build("report", every="1h", **options)
+    assert error.value.param == param
