@@ -130,7 +130,8 @@ def check_locked(wheel: Path, venv: Path) -> None:
     programs = ("api_0_3_0.py", "released_names.py")
     for program in programs:
         shutil.copy(ROOT / "tests/typing" / program, work_dir)
-    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, *programs], work_dir)
+    options = ["--strict", "--no-warn-unused-ignores"]  # Some calls that 0.3.0 rejected are now valid.
+    run([sys.executable, "-m", "mypy", *options, "--python-executable", python, *programs], work_dir)
     print("wheel: a program written for 0.3.0 passes mypy", flush=True)
 
 

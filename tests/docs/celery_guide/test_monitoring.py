@@ -95,7 +95,7 @@ def test_console_and_commands_show_a_job(app, box, record):
 @row("`result.id`, `task.AsyncResult(id)`")
 def test_result_is_read_from_the_job_or_by_its_id(box, record):
     job = record.enqueue(42)
-    assert job.result() == record.job(job.delivery_id).result() == 42
+    assert job.result() == record.job(job.id).result() == 42
 
 
 @row("`result.state`")
@@ -105,7 +105,7 @@ def test_state_follows_the_job_but_its_attribute_does_not(app, box, record, fail
     skipped = app.task(name="skipped", outcomes={ZeroDivisionError: NoOp()})(lambda: 1 / 0).enqueue()
     jobs = [running, skipped, fail.using(policy=Policy(max_attempts=1)).enqueue(), record.enqueue(1)]
     assert state(app, running) == "waiting"
-    app.operations.cancel(jobs[-1].delivery_id, reason="not needed")
+    jobs[-1].cancel()
     assert running.result() == "leased"
     assert [state(app, job) for job in jobs] == ["delivered", "no_op", "dead", "cancelled"]
     assert (running.state, calls) == ("waiting", [])

@@ -177,7 +177,7 @@ def test_listed_exceptions_are_attempted_as_often_as_in_celery(app, box, calls):
             original.apply((error,))
     in_celery = sorted(calls)
     calls.clear()
-    ported = app.task(retry_on=(ConnectionError,), policy=Policy(max_attempts=4))(connect)
+    ported = app.task(retry_on=(ConnectionError,), max_attempts=4)(connect)
     app.enqueue_many(map(ported.spec, ("reset", "key")))
     box.drain(may_die=True)
     assert sorted(calls) == in_celery == ["key"] + ["reset"] * 4
