@@ -13,12 +13,13 @@ from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.gates import Rate
 from redrive.domain.values import check_label
+from redrive.process.argument_types import ReportsWrongTypes
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class RemoteService:
+class RemoteService(ReportsWrongTypes):
     """Base of the clients of one service."""
 
     def __init__(self, http: Http) -> None:
@@ -55,6 +56,7 @@ def remote(
             for name, parameter in parameters.items()
             if arguments.get(parameter.name, parameter.default) is not parameter.default
         }
+        is_idempotent = any(parameters[name].name == endpoint.idempotent_with for name in values)
         path = format_path(
             endpoint.path, **{name: values.pop(name) for name in parameters if f"{{{name}}}" in endpoint.path}
         )
@@ -64,7 +66,7 @@ def remote(
         elif endpoint.method == "GET":
             response = http.get(path, **values)
         else:
-            response = http.post(path, values, repeat=endpoint.idempotent_with in values)
+            response = http.post(path, values, repeat=is_idempotent)
         if decoder is not None:
             return decoder(response)
         if endpoint.wrapper is not None or is_list:

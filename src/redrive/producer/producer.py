@@ -29,6 +29,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, P
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
@@ -88,7 +89,7 @@ def _process_name() -> str:
     return f"{socket.gethostname()}:{os.getpid()}"
 
 
-class Producer:
+class Producer(ReportsWrongTypes):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
     ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
@@ -193,17 +194,23 @@ class Producer:
     def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied.
 
-        A relative SQLite path is resolved against the working directory.
+        A relative SQLite path is resolved against the working directory. Unlike ``redrive init``, this never turns on
+        ledger retention: set ``retention`` to delete old deliveries.
 
         Args:
-            progress: Called with a line of text for each step of a PostgreSQL upgrade, and while a step waits for a
-                lock. By default, these lines are logged at the INFO level.
+            progress: Called with a line of text for each step of a PostgreSQL upgrade, while a step waits for a lock,
+                and if a new ledger has no retention. By default, these lines are logged at the INFO level.
         """
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
         self._place, self._in_use = resolved_url, True
+        if migrations and migrations[0].version == 1:
+            self._report_new_ledger(progress)
         return [migration.label for migration in migrations]
+
+    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
+        """Report the settings that a new ledger lacks, in an application that has such settings."""
 
     @property
     def ledger(self) -> Ledger:
@@ -469,6 +476,9 @@ class Producer:
         destination: str | None = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        delay: timedelta | float | str | None = None,
+        at: datetime | None = None,
+        version: int | None = None,
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -494,12 +504,15 @@ class Producer:
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
 
         Raises:
-            Conflict: ``event_id`` was already used with a different type, payload or destination.
+            Conflict: ``event_id`` was already used with a different type, payload, version or destination.
             NotFound: The tenant has no such ``destination``.
             TooMuchWaiting: A queue depth limit was reached.
             InvalidInput: An argument is invalid, or the payload is too large.
@@ -516,6 +529,9 @@ class Producer:
             destination,
             sequence=sequence,
             on_dead=on_dead,
+            delay=delay,
+            at=at,
+            version=version,
         )
         return self.publish_many([event], connection=connection)[0]
 
@@ -589,7 +605,9 @@ class Producer:
             job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
-        event = _webhooks().Event(view.event_type, payload, key, view.tenant, view.scope, view.content_type)
+        event = _webhooks().Event(
+            view.event_type, payload, key, view.tenant, view.scope, view.content_type, version=view.event_version
+        )
         request = self._event_request([event], None)
         targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]
         return replace(request, path=ENGINES_PATH, events=targeted_events)
