@@ -114,7 +114,17 @@ def test_config_shows_the_default_slot_count(folder: Path) -> None:
     assert ok("config", "-o", "json").json["settings"]["slots"] == {"value": 100, "origin": "default"}
 
 
-TABLES = ("queues", "limits", "breaker", "schedules", "recovery", "cleanup", "signature_formats", "endpoint_template")
+TABLES = (
+    "queues",
+    "limits",
+    "breaker",
+    "schedules",
+    "recovery",
+    "cleanup",
+    "signature_formats",
+    "endpoint_template",
+    "portal_options",
+)
 """Settings that only a file can have."""
 
 

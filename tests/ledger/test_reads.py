@@ -248,6 +248,7 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
         "throttled": 0,
         "lock": None,
         "sequence": None,
+        "event_version": None,
     }
 
 
@@ -861,6 +862,7 @@ def test_dead_letter_view_includes_its_failure_details(with_dead_letters: Ledger
         "delivery": oldest.delivery,
         "lock": None,
         "sequence": None,
+        "event_version": None,
         "key": "a0",
         "generation": 0,
         "replay_id": None,
