@@ -147,6 +147,7 @@ class TenantSchedules:
             InvalidInput: An option is invalid, the handler is unknown, or the payload does not match the task.
             NotFound: The tenant has no such ``destination``.
         """
+        tenant = _owner(actor, tenant)
         if hasattr(handler, "name"):
             raise InvalidInput("handler must be a name", param="handler", hint="for a task, pass task.name")
         if handler is None and event_type is None:
@@ -160,7 +161,7 @@ class TenantSchedules:
         schedule = build(
             name,
             handler=handler,
-            tenant=_owner(actor, tenant),
+            tenant=tenant,
             cron=cron,
             every=every,
             timezone=timezone,
