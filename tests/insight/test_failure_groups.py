@@ -131,7 +131,7 @@ def test_new_version_offers_recovery_until_the_job_fails_on_it(rig: ConsoleRig) 
 
 
 @pytest.mark.slow
-def test_destination_keeps_its_backlog_and_retry_button_after_one_success(rig: ConsoleRig) -> None:
+def test_destination_keeps_its_backlog_and_recover_button_after_one_success(rig: ConsoleRig) -> None:
     crm = rig.destination("crm", policy=RETRIES)
     rig.publish(6)
     rig.work(BUSY)
@@ -154,7 +154,7 @@ def test_destination_keeps_its_backlog_and_retry_button_after_one_success(rig: C
     rig.work(OK)
     (row,) = Overview(rig.app.ledger).system_summary(HOUR).standings
     assert (row.does, row.failure_state, row.backoff) == (HealthLevel.WORKS, "recovered", 7)
-    assert f"/bulk/retry?destination={crm}" in rig.browser().get(f"/destinations/{crm}").text
+    assert f"/recover?destination={crm}" in rig.browser().get(f"/destinations/{crm}").text
 
 
 def test_tenant_that_fails_in_several_handlers_is_one_group(rig: ConsoleRig) -> None:
