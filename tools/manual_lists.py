@@ -13,14 +13,13 @@ import tomllib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from redrive.cli.command_index import current_spelling
+from redrive.cli.command_index import MOVED, current_spelling
 
 ROOT = Path(__file__).resolve().parent.parent
-LIST_PAGES = ("api.md", "audit.md", "first-job.md")
 
 EXTRAS = {
     "asyncio": "Async SQLAlchemy sessions on SQLite",
-    "bullmq": "BullMQ [queues](queues.md)",
+    "bullmq": "BullMQ [queues](../brokers/queues.md)",
     "console": "The web console, the customer portal and the REST API server",
     "otel": "OpenTelemetry tracing",
     "postgres": "PostgreSQL",
@@ -31,7 +30,7 @@ EXTRAS = {
     "celery": "A dead-letter queue for Celery",
     "sentry": "Error reporting to Sentry",
     "sqs": "Amazon SQS",
-    "tasks": "[Tasks](tasks.md) with typed arguments",
+    "tasks": "[Tasks](../jobs/tasks.md) with typed arguments",
 }
 
 AUDIT_DETAILS = {
@@ -155,7 +154,8 @@ def local_commands() -> str:
     test = ast.parse((ROOT / "tests" / "cli" / "test_remote.py").read_text(encoding="utf-8"))
     (table,) = assigned_values(test, "DATABASE_ONLY_COMMANDS")
     assert isinstance(table, ast.Dict)
-    commands = sorted(current_spelling(ast.literal_eval(key)) for key in table.keys if key is not None)
+    paths = [current_spelling(ast.literal_eval(key)).split() for key in table.keys if key is not None]
+    commands = sorted(" ".join([MOVED.get(group, group), *words]) for group, *words in paths)
     return ", ".join(f"`{command}`" for command in commands) + "."
 
 

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from redrive.config.alert_target import parse_alert_target
-from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
-from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.ledger.base import PublishRequest
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
+from redrive.process.argument_types import constructor_reports_wrong_types, require_type
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -24,6 +27,7 @@ from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
+from redrive.runtime.recover_entry import RecoverMixin
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
@@ -36,6 +40,8 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
+    from redrive.config import alert_target
+    from redrive.config import limits as limit_settings
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
@@ -61,11 +67,19 @@ if TYPE_CHECKING:
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.publish import Event
+else:
+    alert_target = DeferredModule("redrive.config.alert_target")
+    limit_settings = DeferredModule("redrive.config.limits")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
+_RETENTION_NOTE = (
+    "the new ledger keeps every delivery unless you set retention, for example to "
+    '{"delivered": "30d", "no_op": "30d", "cancelled": "30d", "dead": "90d"}'
+)
 
 
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin):
+@constructor_reports_wrong_types
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
@@ -145,12 +159,16 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
         self.mechanism = check_mechanism(mechanism)
-        self.alerts = None if alerts is None else parse_alert_target(alerts)
+        self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
-        self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
+        self.configured_limits: Mapping[Gate, Limit] | None = (
+            None if limits is None else limit_settings.validate_limits(limits)
+        )
         self.recovery = RecoveryRules.parse(recovery or {})
-        self._address_policy = address_policy
+        self._address_policy: AddressPolicy | None = None
+        if address_policy is not None:
+            self.address_policy = address_policy
         self.check_schemas = check_schemas
         self._schema_catalog: DestinationCache | None = None
         self._cleanup_policies: CleanupPolicies | None = None
@@ -190,6 +208,10 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""
         self._default_retention = rules, 0 if since is None else utc_us(since)
 
+    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
+        if self._retention is None and self._default_retention is None:
+            (progress or logging.getLogger("redrive.ledger").info)(_RETENTION_NOTE)
+
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child, including the cache of event schemas."""
         super()._reset_after_fork()
@@ -202,14 +224,15 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
             self._cleanup_policies.close()
         super().close()
 
-    def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
-        request = super()._job_request(specs, allow_unknown, connection)
-        # A job's failures count against its destination, so a tenant's job must not name another tenant's webhook.
-        webhook_targets = {(job.destination, job.tenant) for job in request.items if job.destination.startswith("dst_")}
-        for destination, tenant in webhook_targets:
-            if tenant != "default" and is_id(destination):
+    def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
+        """Refuse a job that names another tenant's webhook destination, against which its failures would count."""
+        if not targets:
+            return
+        destination_ids = json.dumps([destination for destination, _ in targets])
+        owned_targets = self.ledger.lookup_sync(lambda tx: tx.rows(sql("destination_owners"), (destination_ids,)))
+        for destination, tenant in targets.difference(owned_targets):
+            if is_id(destination):
                 self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
-        return request
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
@@ -236,6 +259,10 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     @address_policy.setter
     def address_policy(self, allowed: AddressPolicy) -> None:
         """Set the SSRF policy. Running workers keep the policy that they started with."""
+        from redrive.webhooks.guard import AddressPolicy
+
+        if allowed is not None:
+            require_type(allowed, AddressPolicy, "address_policy")
         self._address_policy = allowed
 
     @property
@@ -376,7 +403,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
 
     @property
     def dead_letters(self) -> DeadLetters:
-        """API to discard or export dead letters, or resend them with a corrected payload."""
+        """API to list, discard or export dead letters, or resend them with a corrected payload."""
         from redrive.recovery.dead_letters import DeadLetters
 
         return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)

@@ -16,6 +16,7 @@ from tests.support.pages import ROOT, keys, section
 from redrive.bridge import settings as queues
 from redrive.cleanup import options as cleanup
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
+from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, READERS, Settings, flag_name, load
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Limit
@@ -36,6 +37,7 @@ SECTIONS = {
     "breaker": BREAKER_OPTIONS,
     "endpoint_template": options_of(EndpointTemplate),
     "signature_formats": options_of(SignatureFormat),
+    "portal_options": PORTAL_OPTIONS,
     "schedules": schedules.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queues.OPTIONS,
@@ -48,6 +50,7 @@ SMALLEST_TABLES = {
     "endpoint_template": "[endpoint_template]",
     "signature_formats": '[signature_formats.a]\nheader = "X-Signature"',
     "schedules": "[schedules.a]\nevery = 60",
+    "portal_options": "[portal_options]",
     "recovery": "[recovery]",
     "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
     "cleanup": '[cleanup.a]\ntable = "t"\ntenant = false\nage = "at"\nkeep = "9d"\nholds = false',
@@ -55,7 +58,9 @@ SMALLEST_TABLES = {
 
 
 def documented_defaults(heading: str) -> dict[str, str]:
-    return dict(re.findall(r"^\| `(\w+)` \| `([^`]+)` \|", section("configuration.md", heading), re.MULTILINE))
+    return dict(
+        re.findall(r"^\| `(\w+)` \| `([^`]+)` \|", section("reference/configuration.md", heading), re.MULTILINE)
+    )
 
 
 def load_file(directory: Path, content: bytes) -> Settings:
@@ -76,8 +81,8 @@ def test_every_toml_section_and_queue_option_has_an_entry_in_the_option_declarat
 
 @pytest.mark.parametrize("heading", SECTIONS)
 def test_every_option_has_a_reference_entry_with_its_description(heading: str) -> None:
-    assert keys("configuration.md", heading) == SECTIONS[heading].keys()
-    reference = section("configuration.md", heading)
+    assert keys("reference/configuration.md", heading) == SECTIONS[heading].keys()
+    reference = section("reference/configuration.md", heading)
     for key, option in SECTIONS[heading].items():
         assert option.description, key
         assert option.description.replace("``", "`") in reference, key
@@ -172,6 +177,7 @@ def test_toml_parsing_and_name_suggestions_each_live_in_one_module(library: str,
     assert users == {module}
 
 
-@pytest.mark.parametrize("page", ["sweeps.md", "queues.md", "consuming.md", "importing.md"])
-def test_sweep_and_queue_docs_do_not_duplicate_the_configuration_reference_tables(page: str) -> None:
-    assert "| Option |" not in (ROOT / "docs" / page).read_text(encoding="utf-8")
+@pytest.mark.parametrize("folder", ["sweeps", "brokers"])
+def test_sweep_and_queue_docs_do_not_duplicate_the_configuration_reference_tables(folder: str) -> None:
+    for page in (ROOT / "docs" / folder).glob("*.md"):
+        assert "| Option |" not in page.read_text(encoding="utf-8"), page

@@ -165,10 +165,17 @@ def cases(world, tenant):
         "releases.watch": calls_with(
             "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
+        "dead_letters.list": [
+            {},
+            {"tenant": tenant.name},
+            *calls_with("destination", tenant.destination, tenant.destination_name),
+        ],
         "dead_letters.export": calls_with("filters", None, *dead_filters),
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.preview": calls_with("selection", *selections),
-        "recoveries.preview": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True),
+        "recoveries.preview": calls_with(
+            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True
+        ),
         "bulk.preview_retry": calls_with("deliveries", *unfinished),
         "bulk.preview_cancel": calls_with("deliveries", *unfinished),
         "schedules.list": whole_ledger,
@@ -210,7 +217,9 @@ def cases(world, tenant):
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),
-        "recoveries.start": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True, **REASON),
+        "recoveries.start": calls_with(
+            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True, **REASON
+        ),
         "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
         "batches.cancel": calls_with("batch_id", tenant.batch, **REASON),
@@ -221,7 +230,10 @@ def cases(world, tenant):
         "schedules.pause": schedule(**REASON),
         "schedules.resume": schedule(),
         "schedules.remove": schedule(**REASON),
-        "tenant_schedules.set": tenant_schedule(handler=world.own.schedule, every="5m", payload={"format": "csv"}),
+        "tenant_schedules.set": [
+            *tenant_schedule(every="5m", event_type="order.paid", destination=tenant.destination),
+            *tenant_schedule(handler=world.own.schedule, every="5m", payload={"format": "csv"}),
+        ],
         "tenant_schedules.get": tenant_schedule(),
         "tenant_schedules.payload": tenant_schedule(),
         "tenant_schedules.list": [{}, {"tenant": tenant.name}, {"after": f"{tenant.name}/a"}],

@@ -21,10 +21,13 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.text_values import with_text_values
-from redrive.domain.values import duration_us, tenant_name
+from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
+from redrive.runtime.recover_entry import RecoverMixin
+from redrive.tasks.scalar_codec import dump_object
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
@@ -45,7 +48,8 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
 
 
-class Client(EraseTenantMixin):
+@constructor_reports_wrong_types
+class Client(EraseTenantMixin, RecoverMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -82,7 +86,7 @@ class Client(EraseTenantMixin):
         event_type: str,
         payload: Any,
         *,
-        event_id: Key | Unique,
+        event_id: Key | Unique = UNIQUE,
         tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
@@ -90,6 +94,9 @@ class Client(EraseTenantMixin):
         destination: str | None = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        delay: timedelta | float | str | None = None,
+        at: datetime | None = None,
+        version: int | None = None,
     ) -> Publication:
         """Publish an event to the tenant's subscribed destinations.
 
@@ -97,8 +104,8 @@ class Client(EraseTenantMixin):
 
         Args:
             event_type: Event type, such as ``order.paid``.
-            payload: JSON-serializable value, or a string or bytes to send unchanged.
-            event_id: Idempotency key, or ``UNIQUE`` to always create a new event.
+            payload: Request body, encoded as by :meth:`redrive.Redrive.publish`.
+            event_id: Idempotency key. Without one, each call creates a new event.
             tenant: Tenant that owns the event.
             scope: Label for filtering deliveries within the tenant.
             content_type: Media type of the payload.
@@ -109,9 +116,12 @@ class Client(EraseTenantMixin):
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
 
         Raises:
-            Conflict: The event ID was already published with a different type, payload or destination.
+            Conflict: The event ID was already published with a different type, payload, version or destination.
             NotFound: The tenant has no such ``destination``.
         """
         from redrive.webhooks.publish import Event
@@ -127,6 +137,9 @@ class Client(EraseTenantMixin):
             destination,
             sequence=sequence,
             on_dead=on_dead,
+            delay=delay,
+            at=at,
+            version=version,
         )
         return self.publish_many([event])[0]
 
@@ -140,7 +153,7 @@ class Client(EraseTenantMixin):
         handler: str,
         payload: Any = None,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         tenant: str = "default",
         scope: str | None = None,
         destination: str = "",
@@ -165,7 +178,7 @@ class Client(EraseTenantMixin):
         Args:
             handler: Name of a handler in the server's application.
             payload: JSON-serializable value passed to the handler.
-            key: Idempotency key, or ``UNIQUE`` to always create a new job.
+            key: Idempotency key. Without one, each call creates a new job.
             tenant: Tenant that owns the job.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
@@ -321,7 +334,7 @@ class Client(EraseTenantMixin):
 
     @property
     def dead_letters(self) -> RemoteDeadLetters:
-        """The interface for discarding and correcting dead letters."""
+        """The interface for listing, discarding and correcting dead letters."""
         from redrive.client.recovery import RemoteDeadLetters
 
         return RemoteDeadLetters(self._http)
@@ -415,15 +428,20 @@ class RemoteClock:
 
 
 def _encode_event(event: Event) -> dict[str, Any]:
-    payload_fields: dict[str, Any] = {"payload": with_text_values(event.payload)}
+    payload_fields: dict[str, Any]
     if isinstance(event.payload, str | bytes | bytearray | memoryview):
         body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)
         payload_fields = {"payload_base64": base64.b64encode(body).decode()}
+    else:
+        payload_fields = {"payload": with_text_values(event.payload, dump_object=dump_object)}
     fields = {
         "event_type": event.event_type,
         "event_id": _encode_key(event.event_id),
         "content_type": event.content_type,
         "destination": event.destination,
+        "delay": None if event.delay is None else f"{duration_us(event.delay, 'delay')}us",
+        "at": _encode_time(event.at),
+        "version": None if event.version is None else check_event_version(event.version),
         **_ordering_fields(None, event.sequence, event.on_dead),
     }
     return (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
@@ -12,6 +13,8 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
 
+ISOLATED_SUFFIX: Final = "_solo"
+"""The end of the name under which an isolated process registers as a worker."""
 LIVE_US: Final = 120_000_000
 """A worker is considered live for this many microseconds after its last heartbeat."""
 
@@ -143,6 +146,15 @@ class ClaimResult(NamedTuple):
     """Time spent waiting for limit rows locked by other claims."""
     overtaken: bool = False
     """Whether the claim was empty because another worker, which keeps up with the traffic, claimed first."""
+    parked: bool = False
+    """Whether all throttled deliveries are parked. ``next_due`` then omits them until they may be able to start."""
+    limited: frozenset[int] = frozenset()
+    """Sequence numbers of the leases whose end may free a concurrency permit for parked deliveries."""
+
+    @property
+    def needs_recheck(self) -> bool:
+        """Whether there are throttled deliveries whose release only another claim would notice."""
+        return self.closed and not self.parked
 
 
 class LaneDemand(NamedTuple):
@@ -172,6 +184,14 @@ def no_grace_period(now: int) -> int:
     This is the default for the ``lost_by`` callback.
     """
     return now
+
+
+class NextDue(NamedTuple):
+    """The arguments and result of :meth:`WorkLedger.next_due`."""
+
+    routes: Sequence[tuple[str, int]]
+    after: int
+    due_at: int | None
 
 
 class WorkLedger(Protocol):
@@ -283,6 +303,17 @@ class WorkLedger(Protocol):
 
     def stamp(self) -> int:
         """Return a number that changes when another process commits. Cheap enough to poll every few milliseconds."""
+        ...
+
+    def stamp_valid_s(self) -> float:
+        """Return the seconds for which :meth:`stamp` cannot change without a wake-up of the ledger's subscribers."""
+        ...
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        """Poll :meth:`next_due` in the caller's place during the block. Yield False if the ledger cannot.
+
+        ``on_change`` is called, from any thread, when ``known`` may be out of date or the polling has stopped.
+        """
         ...
 
     def estimate(self) -> int:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
 from redrive.domain.ports import RenewalResult, WorkLedger
+from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation, Tx
 
 T = TypeVar("T")
@@ -57,12 +58,46 @@ class PublishRequest(WriteRequest[list[PublishResult]]):
 
     events: Sequence[EventToInsert]
     fan_out: FanOutOf
+    is_unresolved: bool = field(default=False, kw_only=True)
+    """Whether the events' destinations are unchecked names or IDs. The ledger raises ``NotFound`` for unknown ones."""
+
+
+class BatchToInsert(NamedTuple):
+    """The properties of a batch to create."""
+
+    tenant: str
+    key_text: str | None
+    digest: bytes
+    callbacks: Mapping[str, EnqueueRequest]
+
+
+class BatchWriteResult(NamedTuple):
+    """The result of a :class:`BatchRequest`. If any member has a conflict or a refusal, nothing was stored."""
+
+    is_new: bool
+    number: int
+    added_count: int
+    results: list[EnqueueResult]
+    """One for each job, or none if the batch to create already existed."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchRequest(WriteRequest[BatchWriteResult | None]):
+    """A request to create a batch, or without ``new_batch`` to extend one, in one statement. Only for PostgreSQL.
+
+    The result is None, with nothing stored, if the caller must write the batch step by step.
+    """
+
+    batch_id: bytes
+    members: EnqueueRequest
+    new_batch: BatchToInsert | None
 
 
 class Ledger(WorkLedger, Protocol):
     """A ledger connection, safe to use from any thread or event loop. Each write is one durable transaction."""
 
     environment: str
+    turn_reviews: ReviewRequests
 
     @property
     def where(self) -> str:
@@ -144,6 +179,18 @@ class Ledger(WorkLedger, Protocol):
         """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
         ...
 
+    def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
+        """Run a ``query(tx)`` of index lookups in one round trip each, optionally in the caller's transaction."""
+        ...
+
+    async def lookup(self, query: Callable[[Any], T]) -> T:
+        """Run :meth:`lookup_sync`'s kind of query without blocking the event loop."""
+        ...
+
+    async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
+        """Run :meth:`lookup_sync`'s kind of query in the caller's transaction on an async connection."""
+        ...
+
     async def read(self, query: Callable[[Any], T]) -> T:
         """Run ``query(tx)`` on one consistent snapshot, without blocking the event loop."""
         ...
@@ -160,6 +207,10 @@ class Ledger(WorkLedger, Protocol):
 
     def announce(self) -> None:
         """Wake the workers, because a committed transaction has made deliveries claimable."""
+        ...
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        """Run ``lifecycle.turns.advance`` if any key needs a review, and announce the deliveries that it unblocks."""
         ...
 
     def check_structure(self) -> list[str]:

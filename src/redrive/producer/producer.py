@@ -11,14 +11,13 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import partial
 from operator import attrgetter
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.identity import Key, Unique, from_text
+from redrive.domain.identity import UNIQUE, Key, Unique, from_text
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
@@ -30,10 +29,11 @@ from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, P
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
+from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
-from redrive.process.threads import call_within, to_daemon_thread
+from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
@@ -78,11 +78,18 @@ def _emit_spans(request: WriteRequest[T], results: T, started_ns: int) -> T:
     return results
 
 
+def webhook_targets(items: Iterable[NewDelivery]) -> set[tuple[str, str]]:
+    """Return the destination and tenant of the tenants' jobs that may name a webhook destination."""
+    return {
+        (job.destination, job.tenant) for job in items if job.destination.startswith("dst_") and job.tenant != "default"
+    }
+
+
 def _process_name() -> str:
     return f"{socket.gethostname()}:{os.getpid()}"
 
 
-class Producer:
+class Producer(ReportsWrongTypes):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
     ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
@@ -187,17 +194,23 @@ class Producer:
     def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied.
 
-        A relative SQLite path is resolved against the working directory.
+        A relative SQLite path is resolved against the working directory. Unlike ``redrive init``, this never turns on
+        ledger retention: set ``retention`` to delete old deliveries.
 
         Args:
-            progress: Called with a line of text for each step of a PostgreSQL upgrade, and while a step waits for a
-                lock. By default, these lines are logged at the INFO level.
+            progress: Called with a line of text for each step of a PostgreSQL upgrade, while a step waits for a lock,
+                and if a new ledger has no retention. By default, these lines are logged at the INFO level.
         """
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
         self._place, self._in_use = resolved_url, True
+        if migrations and migrations[0].version == 1:
+            self._report_new_ledger(progress)
         return [migration.label for migration in migrations]
+
+    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
+        """Report the settings that a new ledger lacks, in an application that has such settings."""
 
     @property
     def ledger(self) -> Ledger:
@@ -262,7 +275,7 @@ class Producer:
         handler: str,
         payload: Any = None,
         *,
-        key: Key | Unique,
+        key: Key | Unique = UNIQUE,
         tenant: str = DEFAULT_TENANT,
         scope: str | None = None,
         destination: str = "",
@@ -290,8 +303,8 @@ class Producer:
         Args:
             handler: Name of the handler that runs the job.
             payload: JSON-serializable value passed to the handler.
-            key: Idempotency key, such as an order ID, unique per handler and tenant. Pass ``UNIQUE`` to skip
-                deduplication.
+            key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each call creates
+                a new job.
             tenant: Tenant that owns the job, used for fair scheduling, limits and access control.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
@@ -395,7 +408,7 @@ class Producer:
         """
         connection = arguments.pop("connection", None)
         allow_unknown = arguments.pop("allow_unknown", False)
-        spec = JobSpec(handler, payload, **arguments)
+        spec = JobSpec(handler, payload, arguments.pop("key", UNIQUE), **arguments)
         return (await self.enqueue_many_async([spec], connection=connection, allow_unknown=allow_unknown))[0]
 
     async def enqueue_many_async(
@@ -413,6 +426,15 @@ class Producer:
         return to_jobs(request.items, await self._submit_async(request, connection))
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        request = self._prepare_jobs(specs, allow_unknown, connection)
+        self._check_webhook_targets(webhook_targets(request.items))
+        return request
+
+    def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
+        """Check the result of :func:`webhook_targets`, in an application that manages destinations."""
+
+    def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        """Validate jobs and build their request, without accessing the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         items = self.rejections.count_error(
             lambda: [prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
@@ -445,7 +467,7 @@ class Producer:
         event_type: str,
         payload: Any,
         *,
-        event_id: Key | Unique,
+        event_id: Key | Unique = UNIQUE,
         tenant: str | int = "default",
         scope: str | None = None,
         content_type: str = "application/json",
@@ -454,16 +476,21 @@ class Producer:
         destination: str | None = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        delay: timedelta | float | str | None = None,
+        at: datetime | None = None,
+        version: int | None = None,
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
-        Publishing is idempotent: repeating a call returns the original event and deliveries.
+        Publishing is idempotent: repeating a call with an ``event_id`` returns the original event and deliveries.
 
         Args:
             event_type: Event type, such as ``order.paid``.
             payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
-                are encoded as JSON, with UUIDs, decimals, dates and times as strings.
-            event_id: Your idempotency key for the event, unique within the tenant, or ``UNIQUE`` to skip deduplication.
+                are encoded as JSON, with UUIDs, decimals, dates and times as strings. With the ``tasks`` extra, it can
+                contain any value that a task accepts, such as a dataclass or a pydantic model.
+            event_id: Your idempotency key for the event, unique within the tenant. Without one, each call creates a
+                new event.
             tenant: Tenant whose destinations receive the event. An integer means its decimal text.
             scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
             content_type: Value of the Content-Type header.
@@ -477,12 +504,15 @@ class Producer:
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
 
         Raises:
-            Conflict: ``event_id`` was already used with a different type, payload or destination.
+            Conflict: ``event_id`` was already used with a different type, payload, version or destination.
             NotFound: The tenant has no such ``destination``.
             TooMuchWaiting: A queue depth limit was reached.
             InvalidInput: An argument is invalid, or the payload is too large.
@@ -499,6 +529,9 @@ class Producer:
             destination,
             sequence=sequence,
             on_dead=on_dead,
+            delay=delay,
+            at=at,
+            version=version,
         )
         return self.publish_many([event], connection=connection)[0]
 
@@ -533,11 +566,7 @@ class Producer:
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
-        events = list(events)
-        if any(event.destination is not None for event in events):  # looking it up blocks
-            request = await to_daemon_thread(self._event_request, events, connection)
-        else:
-            request = self._event_request(events, connection)
+        request = self._event_request(events, connection)
         return to_publications(request.events, await self._submit_async(request, connection))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
@@ -548,14 +577,22 @@ class Producer:
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
         prepared = self.rejections.count_error(
-            lambda: [publish.prepare_event(event, self.max_payload_bytes) for event in events]
+            lambda: [
+                publish.prepare_event(event, self.max_payload_bytes, dump_object=self._dump_object) for event in events
+            ]
         )
-        if any(event.destination is not None for event in prepared):
-            resolve = partial(publish.resolve_destinations, events=prepared)
-            prepared = self.rejections.count_error(lambda: self.ledger.read_sync(resolve))
         return PublishRequest(
-            self._path_of(connection), self.producer, prepared, fan_out, is_ordered=any(map(_ORDERING, prepared))
+            self._path_of(connection),
+            self.producer,
+            prepared,
+            fan_out,
+            is_ordered=any(map(_ORDERING, prepared)),
+            is_unresolved=any(event.destination is not None for event in prepared),
         )
+
+    def _dump_object(self, value: object) -> object:
+        """Return the JSON form of an object in an event's payload, in an application that has tasks."""
+        return value
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.
@@ -568,7 +605,9 @@ class Producer:
             job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
-        event = _webhooks().Event(view.event_type, payload, key, view.tenant, view.scope, view.content_type)
+        event = _webhooks().Event(
+            view.event_type, payload, key, view.tenant, view.scope, view.content_type, version=view.event_version
+        )
         request = self._event_request([event], None)
         targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]
         return replace(request, path=ENGINES_PATH, events=targeted_events)

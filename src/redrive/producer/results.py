@@ -31,6 +31,11 @@ class Job:
     state: str | None = field(default=None, compare=False, repr=False)
     replaced: str | None = field(default=None, compare=False, repr=False)
 
+    @property
+    def id(self) -> str:
+        """The job's ``delivery_id``."""
+        return self.delivery_id
+
 
 @dataclass(frozen=True, slots=True)
 class Publication:
@@ -45,6 +50,11 @@ class Publication:
     event_id: str
     created: bool
     deliveries: tuple[str, ...]
+
+    @property
+    def id(self) -> str:
+        """The event's ``event_id``."""
+        return self.event_id
 
 
 def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]:
@@ -83,7 +93,8 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
     for result, event in zip(results, events, strict=True):
         if result.decided is AcceptResult.CONFLICT:
             raise Conflict(
-                f"event {event.event_key!r} was already published with a different type, payload or destination",
+                f"event {event.event_key!r} was already published with a different type, payload, version "
+                "or destination",
                 param="event_id",
                 hint="nothing was published; use a new event ID for a changed event",
             )

@@ -38,6 +38,7 @@ from redrive.ledger.tables import destinations, foreign_letters, foreign_tasks, 
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
+from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
@@ -58,6 +59,7 @@ _WHY_NOT_DEAD: Final = {
 }
 
 
+@constructor_reports_wrong_types
 @dataclass(frozen=True, slots=True)
 class Selection:
     """A set of dead letters, selected by filter or by delivery ID.
@@ -522,7 +524,8 @@ class PreviewBuilder:
             options.append("--allow-in-doubt")
         if selection.to is not None:
             options.append(f"--to {shlex.quote(selection.to)}")
-        return f"redrive replay {' '.join(options)} --generations {self.generations_needed} --reason fixed"
+        command = "redrive recover" if selection.to is None else "redrive replay"
+        return f"{command} {' '.join(options)} --generations {self.generations_needed} --reason fixed"
 
     def _add_dead_letter(self, seq: int, dead_letter: DeadLetterView, replay_count: int, *, elsewhere: bool) -> None:
         """Count one dead letter as eligible or excluded."""

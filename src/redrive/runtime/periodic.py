@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.config.alert_target import resolve_alert_target
-from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
+from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
@@ -25,6 +25,7 @@ from redrive.ledger.stats.load import has_cleanup_worker
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.runtime.batch_watcher import BatchWatcher
+from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
@@ -85,12 +86,14 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         _Replays(ledger),
         FunctionDuty(DutyKind.REAPING, app.worker_settings.reap_s, host.reap),
         FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
-        FunctionDuty(DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once)),
+        FunctionDuty(
+            DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once, reuse=True)
+        ),
         _Endpoints(app),
         _Erasures(app),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
-        FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger))),
+        FailureCounter(ledger, FAILURES_INTERVAL_S),
     ]
 
 
@@ -100,8 +103,8 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield pool_discovery(host.discover_pools)
     if app.known_schedules:
         yield _Schedules(create_scheduler(app, host.number))
-    if app.job_handlers and app._runs_schedules:
-        tick = in_thread(TenantScheduler(app.ledger, app.job_handlers, app._prepare_runs).tick)
+    if app._runs_schedules:
+        tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app._prepare_runs).tick)
         yield FunctionDuty(
             DutyKind.TENANT_SCHEDULES, TENANT_SCHEDULES_INTERVAL_S, tick, signal=WorkSignal.TENANT_SCHEDULES
         )
@@ -147,7 +150,8 @@ def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
-    prepare = app._prepare_runs if app.hooks.registered.enqueue else None
+    has_events = any(schedule.event_type for schedule in app.known_schedules.values())
+    prepare = app._prepare_runs if has_events or app.hooks.registered.enqueue else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
 
 
@@ -162,7 +166,7 @@ def schedules_retention(app: Application) -> bool:
 def check_schedules(app: Application) -> None:
     """Raise :class:`ConfigError` if a schedule needs a handler or setting that the application lacks."""
     for schedule in app.known_schedules.values():
-        if schedule.handler not in app.job_handlers:
+        if schedule.event_type is None and schedule.handler not in app.job_handlers:
             raise ConfigError(
                 f"schedule {schedule.name!r} runs handler {schedule.handler!r}, which this application does not have",
                 param="schedules",
@@ -184,16 +188,9 @@ def _housekeeping(function: Callable[[threading.Event], object]) -> Callable[[],
     """Wrap a blocking function whose result is no reason for an idle worker to stay."""
 
     async def run() -> None:
-        await in_thread(function)()
+        await in_thread(function, reuse=True)()
 
     return run
-
-
-def _count_failures(ledger: Ledger, stop: threading.Event) -> None:
-    """Store the current failures for readers, if the backlog is large."""
-    from redrive.insight.failures.snapshot import refresh_snapshot
-
-    refresh_snapshot(ledger, stop)
 
 
 class _Schedules(Duty):
@@ -205,6 +202,8 @@ class _Schedules(Duty):
 
     async def _run(self, final: bool) -> DutyResult:
         scheduler = self._scheduler
+        if not (final or scheduler.is_due):
+            return IDLE
         return DutyResult(await in_thread((lambda stop: scheduler.tick_now()) if final else scheduler.tick)())
 
 
@@ -216,7 +215,7 @@ class _Endpoints(Duty):
         self._ledger, self._handlers = app.ledger, app.job_handlers
 
     async def _run(self, final: bool) -> DutyResult:
-        return DutyResult(await in_thread(partial(self._maintain, final))())
+        return DutyResult(await in_thread(partial(self._maintain, final), reuse=True)())
 
     def _maintain(self, final: bool, stop: threading.Event) -> bool:
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))):

@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
@@ -20,6 +21,7 @@ from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.process.argument_types import require_type
 from redrive.producer.job_spec import scheduled_spec
 from redrive.producer.producer import Producer
 from redrive.producer.results import to_jobs
@@ -85,6 +87,7 @@ class HandlerRegistry(Producer):
             clock=clock,
         )
         self._worker = worker or WorkerSettings()
+        require_type(self._worker, WorkerSettings, "worker")
         self.configured_schedules: Mapping[str, Schedule] = {}
         if schedules:
             from redrive.scheduling.definition import parse_schedules
@@ -120,6 +123,7 @@ class HandlerRegistry(Producer):
         name: str,
         *,
         policy: Policy = JOBS,
+        max_attempts: int | None = None,
         timeout: float | timedelta | str | None = None,
         unknown: OnUnknown | str | None = None,
         confirm: ConfirmFunction | None = None,
@@ -143,6 +147,7 @@ class HandlerRegistry(Producer):
         Args:
             name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
             policy: The retry policy for new jobs. By default, up to 24 attempts with exponential backoff.
+            max_attempts: Maximum number of attempts, including the first. Defaults to the policy's.
             timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. No limit by default. An
                 attempt that times out may have taken effect, so its outcome is unknown.
             unknown: The action after an unknown outcome: ``retry``, ``hold`` (dead-letter the job) or ``confirm`` (call
@@ -174,7 +179,10 @@ class HandlerRegistry(Producer):
         check_slug(name, "name")
         if name == WEBHOOK or name in self._handlers:
             raise ConfigError(f"there is already a handler {name!r}", param="name")
+        require_type(policy, Policy, "policy")
         effective_policy = policy if unknown is None else with_unknown(policy, unknown)
+        if max_attempts is not None:
+            effective_policy = replace(effective_policy, max_attempts=max_attempts)
         if effective_policy.on_unknown is OnUnknown.CONFIRM and confirm is None:
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:
@@ -302,9 +310,18 @@ class HandlerRegistry(Producer):
 
     @contextlib.contextmanager
     def _prepare_runs(self, runs: Sequence[ScheduledRun]) -> Iterator[InsertRuns]:
-        """Run the enqueue middleware around a block that commits scheduled runs. Queue depth limits do not apply."""
+        """Run the enqueue middleware around a block that commits scheduled runs. Queue depth limits do not apply.
+
+        The runs share one handler. Events have no middleware.
+        """
         if not runs:
             yield lambda tx, now: []
+            return
+        if runs[0].schedule.event_type is not None:
+            from redrive.producer.scheduled_events import publish_runs, scheduled_event
+
+            events = [scheduled_event(run.schedule, run.due_at) for run in runs]
+            yield partial(publish_runs, self.ledger, self._event_request(events, None), runs)
             return
         specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
         with fresh_connections(thread_ends=True), self._enqueue_middleware(specs) as chain:

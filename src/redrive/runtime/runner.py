@@ -13,14 +13,15 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from redrive.domain.ports import Mechanism
+from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.migrate import check_running
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
+from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.process.unix import require_unix
@@ -56,6 +57,8 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 T = TypeVar("T")
+_CLAIM_HEAD_START_S: Final = 0.002
+"""Seconds by which duties hear of new work later than the claim loop. In an idle worker they share one connection."""
 _log = logging.getLogger("redrive.worker")
 
 
@@ -160,6 +163,7 @@ async def work(
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
     """
+    import_deferred_modules()
     enable_logs()
     select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
@@ -198,7 +202,8 @@ async def _work(
     await prepare()
     settings, exits_when_idle = app.worker_settings, until_idle or linger_s is not None
     webhook_slots, pools, siblings = open_files.webhook_slots(settings), pool_routes(app), Siblings.inherited()
-    wake = _from_any_thread(lambda: worker.wake(), lambda: duties.on_new_work())
+    loop = asyncio.get_running_loop()
+    wake = _from_any_thread(lambda: worker.wake(), lambda: loop.call_later(_CLAIM_HEAD_START_S, duties.on_new_work))
     source = DatabaseWorker(app) if app.mechanism == DATABASE else TicketWorker(app, temporary=exits_when_idle)
     children = WorkerChildren(app, child_command, wake, burst=linger_s is not None)
     consumers = Consumers(
@@ -275,7 +280,7 @@ def _create_worker(
         ledger,
         mechanism,
         handlers.by_name,
-        name=f"wrk_{secrets.token_hex(8)}" + ("_solo" if solo else ""),
+        name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
         random=app.random,
         sync_extend=ledger.extend_sync,
         sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
@@ -299,7 +304,7 @@ def _host(
     )
 
 
-def _from_any_thread(*callbacks: Callable[[], None]) -> Callable[[], None]:
+def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:
     """Return a thread-safe function that runs ``callbacks`` in the current event loop, unless it has closed."""
     loop = asyncio.get_running_loop()
 

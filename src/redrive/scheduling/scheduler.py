@@ -31,7 +31,7 @@ POLL_INTERVAL_US: Final = 2_000_000
 CHUNK_SIZE: Final = 1000
 """Maximum number of due times processed in one transaction."""
 REJECTED_RETRY_US: Final = 10_000_000
-"""Interval between attempts to enqueue a run that middleware has rejected."""
+"""Interval between attempts to enqueue a run that middleware has rejected, or whose destination is missing."""
 
 
 class _UnpreparedRuns(Conflict):
@@ -46,7 +46,7 @@ class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
     ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
-    enqueue middleware, ``prepare`` is used instead of ``deliver``.
+    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``.
     """
 
     def __init__(
@@ -65,6 +65,11 @@ class Scheduler:
         self._build_delivery = deliver
         self._worker_number = worker
         self._next_poll_at = 0
+
+    @property
+    def is_due(self) -> bool:
+        """Whether :meth:`tick` would read the ledger. Does not block."""
+        return self._ledger.estimate() >= self._next_poll_at
 
     def tick_now(self) -> bool:
         """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
@@ -90,9 +95,9 @@ class Scheduler:
 
         A failure in one schedule does not affect the others. The first error is raised at the end.
         """
-        now = self._ledger.estimate()
-        if now < self._next_poll_at:
+        if not self.is_due:
             return False
+        now = self._ledger.estimate()
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:

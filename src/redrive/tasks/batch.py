@@ -11,20 +11,24 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.ledger.tx import Tx
 from redrive.operations.batches import Batches
-from redrive.producer.batch_draft import BatchDraft
+from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 
 if TYPE_CHECKING:
+    from redrive.producer import batch_draft
     from redrive.tasks.task import Task
+else:
+    batch_draft = DeferredModule("redrive.producer.batch_draft")
 
 R = TypeVar("R")
 _RESULTS_PAGE: Final = 100
 _MEMBERS_PAGE: Final = 1000
 
 
-class Batch:
+class Batch(ReportsWrongTypes):
     """A group of jobs, its members, with callbacks that are enqueued when they have finished.
 
     Attributes:
@@ -58,9 +62,9 @@ class Batch:
             Conflict: The batch has ended or was cancelled.
             RedriveError: Any error of :meth:`Redrive.batch`.
         """
-        with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+        with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
-                draft.commit(draft.forget_rolled_back)
+                draft.detect_rollbacks()
             draft.collect(specs)
             return draft.commit(draft.extend)
 
@@ -68,9 +72,9 @@ class Batch:
         self, specs: Iterable[JobSpec] | AsyncIterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> int:
         """Enqueue more members without blocking the event loop. See :meth:`add`."""
-        with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+        with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
-                await draft.commit_async(draft.forget_rolled_back)
+                await draft.detect_rollbacks_async()
             await draft.collect_async(specs)
             return await draft.commit_async(draft.extend)
 

@@ -6,7 +6,7 @@ import secrets
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
 
@@ -17,11 +17,19 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
-from redrive.domain.text_values import with_text_values
-from redrive.domain.values import check_event_type, check_label, tenant_name, utc_us
-from redrive.errors import InvalidInput, NotFound, PayloadInvalid, PayloadTooLarge
+from redrive.domain.text_values import DumpObject, with_text_values
+from redrive.domain.values import (
+    check_event_type,
+    check_event_version,
+    check_label,
+    due_time_us,
+    duration_us,
+    tenant_name,
+    utc_us,
+)
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
-from redrive.ledger.tables import destinations
+from redrive.ledger.tables.event_targets import resolve_destinations as resolve_destinations
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut
 
@@ -36,7 +44,7 @@ class Event:
     Attributes:
         event_type: Event type, such as ``order.paid``.
         payload: Request body. Bytes and strings are sent unchanged; other values are encoded as JSON.
-        event_id: Your idempotency key for the event, or ``UNIQUE`` to skip deduplication.
+        event_id: Your idempotency key for the event. Without one, each call creates a new event.
         tenant: Tenant whose destinations receive the event.
         scope: Scope within the tenant. Defaults to each destination's scope.
         content_type: Value of the Content-Type header.
@@ -46,11 +54,14 @@ class Event:
             one at a time, in the order accepted.
         on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
             until the dead letter is replayed or discarded.
+        delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
+        at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+        version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
     """
 
     event_type: str
     payload: Any
-    event_id: Key | Unique
+    event_id: Key | Unique = UNIQUE
     tenant: str = "default"
     scope: str | None = None
     content_type: str = "application/json"
@@ -58,13 +69,16 @@ class Event:
     destination: str | None = None
     sequence: OrderKey | None = field(default=None, kw_only=True)
     on_dead: OnDead = field(default="continue", kw_only=True)
+    delay: timedelta | float | str | None = field(default=None, kw_only=True)
+    at: datetime | None = field(default=None, kw_only=True)
+    version: int | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         if type(self.tenant) is not str:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
-def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
+def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObject | None = None) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
@@ -72,13 +86,15 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
     else:
         _check_names(*names)
     content_type = event.content_type
-    body = encode_body(event.payload, is_json=is_json_type(content_type))
+    body = encode_body(event.payload, is_json=is_json_type(content_type), dump_object=dump_object)
     if len(body) > max_payload_bytes:
         raise PayloadTooLarge(
             f"the payload is {len(body)} bytes, the limit is {max_payload_bytes}",
             param="payload",
             hint="raise max_payload_bytes, or send a reference to the data",
         )
+    if event.delay is not None and event.at is not None:
+        raise InvalidInput("delay and at cannot be used together", param="delay", hint="pass only one of them")
     event_id, key = _identify(event)
     return EventToInsert(
         event_id,
@@ -93,27 +109,10 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
         None if event.destination is None else check_label(event.destination, "destination"),
         parse_ordering(None, event.sequence, event.on_dead),
+        version=None if event.version is None else check_event_version(event.version),
+        delay_us=0 if event.delay is None else duration_us(event.delay, "delay"),
+        available_at=None if event.at is None else due_time_us(event.at, time.time_ns() // 1000),
     )
-
-
-def resolve_destinations(tx: Tx, events: Sequence[EventToInsert]) -> list[EventToInsert]:
-    """Replace each event's destination with its ID. Raises :class:`NotFound` unless the event's tenant owns it."""
-    targets = {(event.tenant, event.destination) for event in events}
-    ids = {(tenant, name): None if name is None else _destination_id(tx, tenant, name) for tenant, name in targets}
-    return [event._replace(destination=ids[event.tenant, event.destination]) for event in events]
-
-
-def _destination_id(tx: Tx, tenant: str, name: str) -> str:
-    row = destinations.find(tx, name) if name.startswith("dst_") else None
-    if row is None or row.tenant != tenant:
-        row = destinations.find_by_name(tx, tenant, name)
-    if row is None:
-        raise NotFound(
-            f"tenant {tenant!r} has no destination {name!r}",
-            param="destination",
-            hint="nothing was published; pass the name or ID of one of that tenant's destinations or endpoints",
-        )
-    return row.destination_id
 
 
 def _identify(event: Event) -> tuple[bytes, Key]:
@@ -124,7 +123,7 @@ def _identify(event: Event) -> tuple[bytes, Key]:
         return event_id, event_id
     if key is None:
         raise InvalidInput(
-            "event_id is required", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
+            "event_id cannot be None", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
         )
     try:
         return identity.event_id(event.tenant, key), key
@@ -143,7 +142,7 @@ _check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most events use the same few names. Only valid strings are cached."""
 
 
-def encode_body(payload: Any, *, is_json: bool) -> bytes:
+def encode_body(payload: Any, *, is_json: bool, dump_object: DumpObject | None = None) -> bytes:
     """Encode a payload as a request body. JSON passed as bytes or text is validated but not reformatted."""
     if isinstance(payload, bytes | bytearray | memoryview):
         body = bytes(payload)
@@ -158,7 +157,7 @@ def encode_body(payload: Any, *, is_json: bool) -> bytes:
         try:
             return canonical_json(payload)
         except PayloadInvalid:  # converting first would slow down plain payloads
-            return canonical_json(with_text_values(payload))
+            return canonical_json(with_text_values(payload, dump_object=dump_object))
     if is_json:
         check_json_bytes(body)
     return body

@@ -40,7 +40,7 @@ from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, PauseView
 
-group = typer.Typer(help="List, retry, resend, hold or cancel deliveries.", no_args_is_help=True)
+group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
@@ -245,6 +245,7 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
         ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
+        *([("payload version", str(view.event_version))] if view.event_version else []),
         *order_fields(view),
         ("generation", str(view.generation)),
         ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),
@@ -305,7 +306,8 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
     output.line(verbatim(f"{view.id}  {_subject_and_destination(view, names)}{labels}", "dim"))
     print_timeline(session, view.id, history)
     last_attempt = next((entry.facts for entry in reversed(history) if entry.kind == "attempt"), {})
-    if hint := missing_message_hint(view.handler, last_attempt.get("error"), last_attempt.get("message")):
+    error, message, category = map(last_attempt.get, ("error", "message", "category"))
+    if hint := missing_message_hint(view.handler, error, message, category):
         output.note(hint)
     return 0
 
@@ -317,7 +319,7 @@ def cancel_selection(
 
     A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled.
 
-    Example: redrive delivery cancel --destination staging --reason 'test data'
+    Example: redrive cancel --destination staging --reason 'test data'
     """
     selection = select(session, options, delivery)
     if delivery and len(delivery) == 1 and not is_id_file(delivery[0]):
@@ -369,7 +371,7 @@ def hold(
         session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
         return 0
     session.out.line(f"{view.id} is held; it still expires at {format_utc(view.deadline_at)}")
-    session.out.note(f"undo with: redrive delivery release {view.id} --reason checked")
+    session.out.note(f"undo with: redrive resume {view.id} --reason checked")
     return 0
 
 

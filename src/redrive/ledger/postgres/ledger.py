@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import closing
-from typing import Any, Final, TypeVar
+import threading
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, closing
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -18,6 +19,7 @@ from redrive.domain.ports import (
     Granted,
     HandlerDefaults,
     LaneDemand,
+    NextDue,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -25,16 +27,15 @@ from redrive.domain.ports import (
 )
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
-from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, WriteRequest
-from redrive.ledger.lifecycle import reap as reaper
-from redrive.ledger.lifecycle import turns, worker_report
+from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
+from redrive.ledger.postgres.accept_batch import write_batch
 from redrive.ledger.postgres.batch_writer import RequestWriter
 from redrive.ledger.postgres.callers import CallerTransactions, check_transaction
 from redrive.ledger.postgres.coalesce import Coalescer
+from redrive.ledger.postgres.commit_watch import CommitWatch
 from redrive.ledger.postgres.connect import PostgresUrl, connect, detach_inherited_connections, translate_errors
-from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
@@ -44,12 +45,27 @@ from redrive.ledger.postgres.transact import THREAD_COUNT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
+from redrive.process.deferred_import import DeferredModule, import_deferred_modules
 from redrive.process.threads import DaemonExecutor
+
+if TYPE_CHECKING:
+    from redrive.ledger.lifecycle import reap as reaper
+    from redrive.ledger.lifecycle import turns, worker_report
+    from redrive.ledger.postgres import hot_path
+else:
+    reaper = DeferredModule("redrive.ledger.lifecycle.reap")
+    turns = DeferredModule("redrive.ledger.lifecycle.turns")
+    worker_report = DeferredModule("redrive.ledger.lifecycle.worker_report")
+    hot_path = DeferredModule("redrive.ledger.postgres.hot_path")
 
 T = TypeVar("T")
 R = TypeVar("R")
+_UNGROUPED: Final[tuple[type, ...]] = (MergingEnqueueRequest, BatchRequest)
+_MAX_TIMED_MERGES: Final = 1000
+"""Number of jobs above which merging is exempt from the statement timeout. Each lock wait still has its timeout."""
 _WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
 
 
@@ -74,11 +90,29 @@ class PostgresLedger:
         """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(THREAD_COUNT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
-        due_positions = ResumePositions(DUE_INTERVAL_S)
+        self.turn_reviews = self._notifier.turn_reviews
+        self._due_positions = due_positions = ResumePositions(DUE_INTERVAL_S)
         self._poller = PollState(self._transactions, self._notifier, due_positions)
-        self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
+        self._created_hot_path: hot_path.HotPath | None = None
+        self._hot_path_lock = threading.Lock()
         self._request_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
-        self._coalescer = Coalescer(self._request_writer, self._notifier.notify_remote if self.url.notify else None)
+        self._coalescer = Coalescer(
+            self._request_writer,
+            self._notifier.notify_remote if self.url.notify else None,
+            commit_watch=CommitWatch(self._notifier.notify_ended) if self.url.notify else None,
+        )
+
+    @property
+    def _hot_path(self) -> hot_path.HotPath:
+        """The component for claims, outcomes and heartbeats, which a process that only enqueues never creates."""
+        if self._created_hot_path is not None:
+            return self._created_hot_path
+        component = hot_path.HotPath(self._transactions, self._notifier, self._due_positions)
+        with self._hot_path_lock:
+            self._created_hot_path = self._created_hot_path or component
+        if self._closed:
+            component.close()
+        return self._created_hot_path
 
     def _reset_after_fork(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
@@ -116,14 +150,16 @@ class PostgresLedger:
         self._coalescer.close()
         self._closed = True
         self._notifier.close()
-        self._hot_path.close()
+        if self._created_hot_path is not None:
+            self._created_hot_path.close()
         self._threads.shutdown(wait=True)
         self._transactions.close()
 
     def expire_connections(self, idle_s: float) -> None:
         self._notifier.close_idle()
-        for owner in (self._hot_path, self._transactions):
-            owner.expire_connections(idle_s)
+        if self._created_hot_path is not None:
+            self._created_hot_path.expire_connections(idle_s)
+        self._transactions.expire_connections(idle_s)
 
     # Enqueueing and publishing.
 
@@ -132,12 +168,12 @@ class PostgresLedger:
 
         ``rejected`` counts earlier rejected calls by error code, and is stored in the same write.
         """
-        if order.is_ordered or isinstance(order, MergingEnqueueRequest):
+        if isinstance(order, _UNGROUPED):
             return self._write_ungrouped(order, rejected)
         return self._coalescer.submit(order, rejected)
 
     async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        if order.is_ordered or isinstance(order, MergingEnqueueRequest):
+        if isinstance(order, _UNGROUPED):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
             return await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected))
         return await self._coalescer.submit_async(order, rejected)
@@ -163,11 +199,13 @@ class PostgresLedger:
         return duplicates
 
     def _write_ungrouped(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        """Write a request that needs several statements, and therefore cannot join a group commit."""
+        """Write a request that is unsafe to resend after a lost response, and therefore cannot join a group commit."""
         self._request_writer.store_policies(accept.policies_of(order))
 
         def operation(tx: Tx, now: int) -> R:
-            result = accept.write_request(tx, self._ledger_identity, order)
+            if isinstance(order, MergingEnqueueRequest) and len(order.items) > _MAX_TIMED_MERGES:
+                tx.rows(sql("no_statement_timeout"))
+            result = self._write_request(tx, order)
             tx.many(sql("rejection_count"), sorted(rejected.items()))
             return result
 
@@ -188,14 +226,19 @@ class PostgresLedger:
         """Return a function that writes a request in the caller's transaction, with a rate-limited NOTIFY."""
 
         def work(tx: PostgresTx) -> R:
-            mode = accept.MODE_NOTIFY if self._coalescer.may_notify() else 0
-            return accept.write_request(tx, self._ledger_identity, order, mode)
+            with self._coalescer.caller_write() as notify:
+                return self._write_request(tx, order, accept.MODE_NOTIFY if notify else 0)
 
         return work
 
     def submit_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction."""
-        return accept.write_request(tx, self._ledger_identity, order)
+        return self._write_request(tx, order)
+
+    def _write_request(self, tx: Tx, request: WriteRequest[R], mode: int = 0) -> R:
+        if isinstance(request, BatchRequest):
+            return cast("R", write_batch(tx, self._ledger_identity, request, mode))
+        return accept.write_request(tx, self._ledger_identity, request, mode)
 
     def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         """Enqueue deliveries generated by redrive itself, each independently, ignoring queue depth limits."""
@@ -217,9 +260,7 @@ class PostgresLedger:
         return result
 
     def announce(self) -> None:
-        self._notifier.notify_local()
-        if self.url.notify:
-            self._notifier.notify_remote()
+        self._notifier.notify_all()
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` in the caller's transaction, after checking that it is on this ledger."""
@@ -236,6 +277,15 @@ class PostgresLedger:
     def peek_sync(self, query: Callable[[Any], T]) -> T:
         """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
         return self._transactions.peek(query)
+
+    def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
+        return self._transactions.peek(query, bare=True) if connection is None else self._callers.run(connection, query)
+
+    async def lookup(self, query: Callable[[Any], T]) -> T:
+        return await self._in_thread(lambda: self.lookup_sync(query))
+
+    async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
+        return await self._callers.run_async(connection, query)
 
     async def read(self, query: Callable[[Any], T]) -> T:
         return await self._in_thread(lambda: self.read_sync(query))
@@ -266,6 +316,7 @@ class PostgresLedger:
 
         ``routes`` are the (handler, payload version) pairs that the worker can run.
         """
+        import_deferred_modules()  # the worker may have started before this module was imported
         route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
@@ -319,6 +370,9 @@ class PostgresLedger:
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self._hot_path.close_attempts(worker, closings)
 
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        return await self._hot_path.advance_turns(expedited)
+
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""
         return await self._hot_path.extend(worker, leases, lease_us)
@@ -353,7 +407,8 @@ class PostgresLedger:
 
     async def overdue(self) -> bool:
         """Return whether any lease has expired or any delivery has passed its maximum age."""
-        return await self._in_thread(self._poller.overdue)
+        is_overdue = self._poller.cached_overdue()
+        return await self._in_thread(self._poller.overdue) if is_overdue is None else is_overdue
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
         route_ids = [identity.compute_route_id(*route) for route in routes]
@@ -376,6 +431,12 @@ class PostgresLedger:
         """Return a number that changes on each notification and poll interval, when idle workers check for work."""
         return self._poller.stamp()
 
+    def stamp_valid_s(self) -> float:
+        return self._poller.next_poll_s()
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        return self._poller.watch_due(known, on_change)
+
     def estimate(self) -> int:
         return self._transactions.estimate()
 
@@ -396,7 +457,7 @@ class PostgresLedger:
         )
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
-        return self._notifier.subscribe(listener)
+        return self._notifier.subscribe(listener, self._poller)
 
     # Maintenance that applies only to SQLite.
 

@@ -26,6 +26,39 @@ SELECT ord, event_seq, decided, array_to_string(seqs, ','),
 FROM {schema}.publish_2($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
                         $9::text, $10::int, $11::boolean)
 
+-- name: submit_jobs (postgres)
+SELECT error_state, outcome FROM {schema}.submit_jobs_1($1::text::json, $2::bytea)
+
+-- name: submit_events (postgres)
+SELECT error_state, outcome
+FROM {schema}.submit_events_1($1::text, $2::text::jsonb, $3::bytea, $4::bytea, $5::bytea, $6::text, $7::text, $8::text,
+                              $9::text, $10::int, $11::boolean)
+
+-- name: submit_batch (postgres)
+SELECT error_state, outcome FROM {schema}.submit_batch_1($1::text::jsonb, $2::text::json, $3::bytea)
+
+-- name: no_statement_timeout (postgres)
+SELECT {schema}.set_local_1('statement_timeout', '0')
+
+-- name: policies_insert (postgres)
+-- $1 JSON object of specs by version
+INSERT INTO {schema}.policy (version, spec) SELECT key::bigint, value FROM json_each_text($1::text::json) ORDER BY 1
+ON CONFLICT (version) DO NOTHING
+
+-- name: destination_resolve
+-- The ID of the tenant's destination that has this ID, or else this name. $1 tenant $2 ID or name
+SELECT coalesce(
+  (SELECT destination_id FROM {schema}.destination WHERE destination_id = $2::text AND tenant || '' = $1::text),
+  (SELECT destination_id FROM {schema}.destination WHERE tenant = $1::text AND name = $2::text))
+
+-- name: destination_owners (postgres)
+-- Each destination ID and its tenant. $1 JSON array of IDs
+SELECT j.id, (SELECT tenant FROM {schema}.destination WHERE destination_id = j.id)
+FROM json_array_elements_text($1::text::json) j (id)
+
+-- name: destination_owners (sqlite)
+SELECT j.value, (SELECT tenant FROM destination WHERE destination_id = j.value) FROM json_each(?1) j
+
 -- name: identity_find
 SELECT seq, payload_hash FROM {schema}.identity WHERE delivery_id = $1::bytea
 
@@ -63,7 +96,7 @@ INSERT INTO delivery_state (seq, route, flow, lane, priority, disposition, hold,
 VALUES (?1, ?2, ?3, 0, ?4, 0, ?5, 0, 0, ?6, ?7, ?8, 0, ?9, ?10)
 
 -- name: event_find
-SELECT event_seq, event_type, payload_hash, destination FROM {schema}.event WHERE event_id = $1::bytea
+SELECT event_seq, event_type, payload_hash, destination, payload_version FROM {schema}.event WHERE event_id = $1::bytea
 
 -- name: event_payload
 SELECT content_type, payload FROM {schema}.event WHERE event_id = $1::bytea
@@ -73,10 +106,10 @@ SELECT coalesce(max(event_seq), 0) + 1 FROM event
 
 -- name: event_insert (sqlite)
 -- ?1 event_seq ?2 event_id ?3 event_key ?4 event_type ?5 tenant ?6 scope ?7 content_type ?8 payload ?9 payload_hash
--- ?10 envelope_version ?11 occurred_at ?12 now ?13 fan_out ?14 destination
+-- ?10 envelope_version ?11 occurred_at ?12 now ?13 fan_out ?14 destination ?15 payload_version ?16 delayed_until
 INSERT INTO event (event_seq, event_id, event_key, event_type, tenant, scope, content_type, payload, payload_hash,
-                   envelope_version, occurred_at, accepted_at, fan_out, destination)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14)
+                   envelope_version, occurred_at, accepted_at, fan_out, destination, payload_version, delayed_until)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16)
 ON CONFLICT (event_id) DO NOTHING
 
 -- name: event_deliveries (sqlite)

@@ -7,9 +7,9 @@ import contextlib
 import json
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -24,6 +24,7 @@ from redrive.domain.ports import (
     Granted,
     HandlerDefaults,
     LaneDemand,
+    NextDue,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -52,6 +53,8 @@ from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
+from redrive.ledger.tables.event_targets import resolve_destinations
+from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
@@ -106,6 +109,7 @@ class SqliteLedger:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
         self.writer = SqliteWriter(self.path, self.clock)
+        self.turn_reviews = ReviewRequests()
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None
         self._rotations: dict[int, SqliteRotation] = {}
@@ -236,6 +240,15 @@ class SqliteLedger:
                 else:
                     self._readers.append(conn)
 
+    def lookup_sync(self, query: Callable[[Tx], T], connection: Any = None) -> T:
+        return self.peek_sync(query) if connection is None else self.run_in(connection, lambda tx, now: query(tx))
+
+    async def lookup(self, query: Callable[[Tx], T]) -> T:
+        return await self.read(query)
+
+    async def lookup_in_async(self, query: Callable[[Tx], T], connection: Any) -> T:
+        return await self.run_in_async(connection, lambda tx, now: query(tx))
+
     def peek_sync(self, query: Callable[[Tx], T]) -> T:
         return self.read_sync(query)
 
@@ -310,7 +323,25 @@ class SqliteLedger:
         return await self._abandoned_claims.pop_leases(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
-        return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
+        def operation(tx: RawTx, now: int) -> list[CompletionStatus]:
+            statuses = bulk_close.close(tx, now, worker, closings)
+            if turns.is_due(tx, now):
+                self._advance_turns_in(tx, now)
+            return statuses
+
+        return await self.writer.run(operation, "close")
+
+    async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
+        review_at = await self.read(turns.next_review_at)
+        if not expedited and (review_at is None or review_at > self.estimate()):
+            return AdvanceResult(reviewed=0, unblocked=0, review_at=review_at)
+        return await self.writer.run(partial(self._advance_turns_in, expedited=expedited), "turns")
+
+    def _advance_turns_in(self, tx: Tx, now: int, expedited: Collection[int] = ()) -> AdvanceResult:
+        result = turns.advance(tx, now, expedited)
+        if result.unblocked:
+            tx.after_commit.append(self.announce)
+        return result
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""
@@ -352,6 +383,8 @@ class SqliteLedger:
         route_ids = [identity.compute_route_id(*route) for route in routes]
 
         def query(tx: Tx) -> int | None:
+            if turns.is_due(tx, self.estimate()):
+                self.turn_reviews.request()
             times = [tx.rows(sql("next_due"), (route_id, after))[0][0] for route_id in route_ids]
             return min((at for at in times if at is not None), default=None)
 
@@ -375,6 +408,13 @@ class SqliteLedger:
                 self._watcher_count += 1
             stamp: int = self._watcher.execute("PRAGMA data_version").fetchone()[0]
         return (self._watcher_count << 32) + stamp  # data_version restarts on each new connection
+
+    def stamp_valid_s(self) -> float:
+        """Return 0, because another process can commit at any time without a notification."""
+        return 0.0
+
+    def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
+        return nullcontext(False)
 
     def estimate(self) -> int:
         """Estimate the ledger's time in microseconds without querying the database."""
@@ -437,8 +477,8 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
             with tx.savepoint() if any(map(may_be_refused, request.items)) else nullcontext():
                 return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
         assert isinstance(request, PublishRequest)
-        return enqueue.publish_all(
-            tx, now, request.events, request.fan_out, path=request.path, producer=request.producer
-        )
+        events = resolve_destinations(tx, request.events) if request.is_unresolved else request.events
+        with tx.savepoint() if any(event.version for event in events) else nullcontext():
+            return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
 
     return operation

@@ -11,21 +11,27 @@ Some receivers close the connection after each response without announcing it, w
 moment. The first connection to an endpoint is therefore a *trial*: no other is reused until it has served a second
 request. The others are watched for closure, and waiters wait briefly for the trial. After a peer closes soon after a
 response, reuse stays off until one of its connections remains open.
+
+A connection that has been idle for too long to reuse is *retired*: it carries no more requests, but stays open to show
+how long the receiver keeps idle connections.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+import sys
+from collections import OrderedDict, defaultdict
 from collections.abc import Hashable
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import Final
 
+from redrive.webhooks.sender.idle_timeouts import MARGIN_S, IdleTimeouts
 from redrive.webhooks.sender.protocol import NEVER, SenderConnection
 from redrive.webhooks.sender.request import HttpEndpoint
+from redrive.webhooks.sender.tcp_keepalive import PROBE_AFTER_S
 
 DEADLINE_CHECK_INTERVAL_S: Final = 0.02
-"""Seconds between deadline checks. One scan of busy connections and waiters is cheaper than a timer per request."""
+"""Seconds between checks while deadlines are near. One scan of the connections is cheaper than a timer per request."""
 
 EARLY_CLOSE_S: Final = 1.0
 """A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
@@ -33,7 +39,11 @@ KEEP_ALIVE_TRIAL_S: Final = 0.1
 """Maximum seconds that a request waits for the keep-alive trial before a new connection is opened."""
 MAX_CLOSERS: Final = 10_000
 """Maximum number of endpoints remembered as not supporting keep-alive."""
-MAX_IDLE: Final = 1000
+WATCH_S: Final = MARGIN_S + 1.0
+"""Seconds for which an unused connection is first observed. It may block a receiver that serves one at a time."""
+LONG_WATCH_S: Final = 20.0
+"""Seconds between further checks of a retired connection."""
+MAX_IDLE: Final = 4000
 """Maximum number of idle connections in all pools."""
 
 
@@ -44,13 +54,26 @@ class Slot:
 
 
 SLOT: Final = Slot()
+_Queue = OrderedDict[SenderConnection, None]
 _Waiter = asyncio.Future[SenderConnection | Slot | None]
 
 
 class EndpointPool:
     """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first."""
 
-    __slots__ = ("admitted", "endpoint", "idle", "keeps_alive", "queued", "slots_in_use", "trial", "waiters", "watched")
+    __slots__ = (
+        "admitted",
+        "endpoint",
+        "has_responded_since_retirement",
+        "idle",
+        "keeps_alive",
+        "queued",
+        "retired",
+        "slots_in_use",
+        "trial",
+        "waiters",
+        "watched",
+    )
 
     def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
@@ -65,6 +88,9 @@ class EndpointPool:
         """Admitted requests that wait for a connection, each with whether it needs a new one."""
         self.watched: list[SenderConnection] = []
         """Open connections that are not reused until the server is known to support keep-alive."""
+        self.retired: list[SenderConnection] = []
+        """Open connections that are never reused."""
+        self.has_responded_since_retirement = False
         self.keeps_alive = False
         """Whether keep-alive is known to work, because a connection has served a second request."""
         self.trial: SenderConnection | None = None
@@ -82,6 +108,8 @@ class Pools:
         max_per_endpoint: int,
         idle_s: float,
         max_age_s: float,
+        long_idle_s: float = 0.0,
+        file_limit: int = sys.maxsize,
     ) -> None:
         self.loop = loop
         self.slots_in_use = 0
@@ -89,19 +117,28 @@ class Pools:
         self._max_connections = max_connections
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
+        self._long_idle_s = max(idle_s, long_idle_s)
         self._max_age_s = max_age_s
+        self._file_limit = file_limit
+        self._idle_timeouts = IdleTimeouts()
         self._pools: dict[HttpEndpoint, EndpointPool] = {}
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         """The pools in which a request waits for a connection."""
         self._deadlines: dict[_Waiter, float] = {}
         self._open_connections: set[SenderConnection] = set()
+        self._near_file_limit: set[SenderConnection] = set()
         self._busy: set[SenderConnection] = set()
-        self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
-        """The idle and watched connections of all pools, least recently used first."""
+        self._observed: _Queue = OrderedDict()
+        """The watched and newly retired connections of all pools, oldest first."""
+        self._by_lifetime: defaultdict[float, _Queue] = defaultdict(OrderedDict)
+        """The other unused connections, by the seconds for which they are kept. Each queue expires in order."""
+        self._unused: dict[SenderConnection, _Queue] = {}
+        """The queue of each unused connection."""
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
         """Endpoints that closed a connection soon after a response, oldest first."""
         self._clock: asyncio.TimerHandle | None = None
         """The timer for the next deadline check."""
+        self._next_check_at = NEVER
         self._closing: asyncio.Future[None] | None = None
         """Set by :meth:`close`, and resolved when the last connection has closed."""
 
@@ -163,7 +200,7 @@ class Pools:
 
         ``watched`` connections are open, but unused until a ``trial`` connection shows that keep-alive works.
         """
-        if not fresh and pool.idle:
+        if not fresh and self.has_reusable(pool):
             return self.acquire_idle(pool)
         if self._closing is not None:
             return None
@@ -173,14 +210,36 @@ class Pools:
             for connection in pool.watched:
                 connection.deadline = min(connection.deadline, self.loop.time() + KEEP_ALIVE_TRIAL_S)
             return None  # if the trial succeeds, the watched connections become reusable
-        while self._is_full(pool) and (pool.idle or pool.watched):
-            min((*pool.idle, *pool.watched), key=lambda connection: connection.deadline).close()
-        if self.slots_in_use >= self._max_connections and self._unused:
-            self._close_least_recently_used()
+        while self._is_full(pool) and (unused := pool.retired or pool.idle + pool.watched):
+            min(unused, key=lambda connection: connection.deadline).close()
+        if self.slots_in_use >= self._max_connections:
+            self.evict(1)
         if self._is_full(pool) or self.slots_in_use >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
         self._allocate_slot(pool)
         return SLOT
+
+    def has_reusable(self, pool: EndpointPool) -> bool:
+        """Return whether :meth:`acquire_idle` has a connection that is safe to use, after retiring unsafe ones."""
+        now = self.loop.time()
+        while pool.idle:
+            connection = pool.idle[-1]
+            idle_s = self._idle_time(connection)
+            if now >= connection.max_age_at or (idle_s > PROBE_AFTER_S and connection.is_unreachable()):
+                connection.close()
+            elif self._is_within_timeout(connection, idle_s, now):
+                return True
+            else:
+                self._retire(pool.idle.pop())
+        return False
+
+    def _is_within_timeout(self, connection: SenderConnection, idle_s: float, now: float) -> bool:
+        pool, timeouts, announced_s = connection.pool, self._idle_timeouts, connection.announced_timeout_s
+        if idle_s < timeouts.reusable_s(pool.endpoint, announced_s, now):
+            return True
+        if pool.retired and pool.retired[0].is_alive():
+            timeouts.record_survival(pool.endpoint, self._idle_time(pool.retired[0]))
+        return idle_s < timeouts.reusable_s(pool.endpoint, announced_s, now)
 
     def acquire_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
@@ -213,7 +272,7 @@ class Pools:
         """Return a future that resolves to None at the event loop time ``until``."""
         waiter: _Waiter = self.loop.create_future()
         self._deadlines[waiter] = until
-        self._start_timer()
+        self.check_by(self.loop.time() + DEADLINE_CHECK_INTERVAL_S)
         return waiter
 
     def _allocate_slot(self, pool: EndpointPool) -> None:
@@ -221,16 +280,50 @@ class Pools:
         pool.slots_in_use += 1
         self.slots_in_use += 1
 
+    def _unmark(self, connection: SenderConnection) -> None:
+        if queue := self._unused.pop(connection, None):
+            del queue[connection]
+        else:
+            self._busy.discard(connection)
+
     def _mark_busy(self, connection: SenderConnection) -> None:
-        del self._unused[connection]
+        del self._unused.pop(connection)[connection]
         self._busy.add(connection)
 
-    def _mark_unused(self, connection: SenderConnection) -> None:
-        self._busy.discard(connection)
-        self._unused[connection] = None
+    def _mark_unused(self, connection: SenderConnection, queue: _Queue, seconds: float) -> None:
+        self._unmark(connection)
+        self._unused[connection] = queue
+        queue[connection] = None
+        now = self.loop.time()
+        connection.deadline = now + seconds
+        self.check_by(connection.deadline if len(self._unused) <= MAX_IDLE else now + DEADLINE_CHECK_INTERVAL_S)
 
-    def _close_least_recently_used(self) -> None:
-        next(iter(self._unused)).close()
+    def _observe(self, connection: SenderConnection, seconds: float) -> None:
+        """Keep a connection open and unused for ``seconds``, to see whether the receiver closes it."""
+        self._mark_unused(connection, self._observed, min(seconds, self._idle_s))
+
+    def _retire(self, connection: SenderConnection) -> None:
+        pool = connection.pool
+        pool.retired.append(connection)
+        pool.has_responded_since_retirement = False
+        if pool.trial is connection:
+            pool.trial = None
+        self._observe(connection, WATCH_S)
+
+    def _idle_time(self, connection: SenderConnection) -> float:
+        return 0.0 if connection.responded_at is None else self.loop.time() - connection.responded_at
+
+    def evict(self, count: int) -> None:
+        """Close up to ``count`` unused connections. Observations that are nearly complete are the last to end."""
+        for _ in range(min(count, len(self._unused))):
+            oldest = [next(iter(queue)) for queue in self._by_lifetime.values() if queue]
+            max((*islice(reversed(self._observed), 1), *oldest), key=self._idle_time).close()
+
+    def _relieve_file_limit(self) -> None:
+        """Free the unused descriptors in the last quarter of the open-file limit, and a lower one to use instead."""
+        for connection in self._near_file_limit - self._busy:
+            connection.close()
+        self.evict(1)
 
     # -- releasing -------------------------------------------------------------------------------
 
@@ -245,22 +338,22 @@ class Pools:
             return
         pool = connection.pool
         connection.responded_at = now
+        pool.has_responded_since_retirement = True
         if not pool.keeps_alive and not self._may_reuse(connection):
             if self._waiting and not (pool.waiters and self._has_trial(pool)):
                 connection.close()
             else:
-                connection.deadline = now + (KEEP_ALIVE_TRIAL_S if self._waiting else self._idle_s)
                 pool.watched.append(connection)
-                self._mark_unused(connection)
+                self._observe(connection, KEEP_ALIVE_TRIAL_S if self._waiting else WATCH_S)
             return
         if pool.keeps_alive and pool.watched:
             watched, pool.watched = pool.watched, []
             for watched_connection in watched:
                 self._mark_busy(watched_connection)
-                self._reuse(watched_connection, now)
-        self._reuse(connection, now)
+                self._reuse(watched_connection)
+        self._reuse(connection)
 
-    def _reuse(self, connection: SenderConnection, now: float) -> None:
+    def _reuse(self, connection: SenderConnection) -> None:
         """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
@@ -282,9 +375,12 @@ class Pools:
             if self.slots_in_use >= self._max_connections and not all(map(self._is_full, self._waiting)):
                 connection.close()
                 return
-        connection.deadline = now + self._idle_s
+        # An idle connection blocks a receiver that serves one at a time. Without a TLS handshake to reveal that,
+        # another worker would write its request, and time out with an unknown outcome.
+        stays_long = connection.secure or connection.announced_timeout_s is not None
+        lifetime_s = self._long_idle_s if stays_long else self._idle_s
         pool.idle.append(connection)
-        self._mark_unused(connection)
+        self._mark_unused(connection, self._by_lifetime[lifetime_s], lifetime_s)
 
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
@@ -302,22 +398,30 @@ class Pools:
         return pool.endpoint not in self._no_keep_alive and pool.trial is not None and pool.trial.broken is None
 
     def outlived(self, connection: SenderConnection) -> None:
-        """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
-        if connection.responded_at is not None:
-            kept_s = self.loop.time() - connection.responded_at
-            if kept_s >= min(self._idle_s, EARLY_CLOSE_S):
-                self._no_keep_alive.pop(connection.pool.endpoint, None)
+        """Record that the receiver kept an unused connection open until its deadline. Close it, or keep observing."""
+        pool, idle_s = connection.pool, self._idle_time(connection)
+        if idle_s >= min(self._idle_s, EARLY_CLOSE_S):
+            self._no_keep_alive.pop(pool.endpoint, None)
+            self._idle_timeouts.record_survival(pool.endpoint, idle_s)
+        # A later response on another connection shows that this one does not block the receiver.
+        is_harmless = pool.has_responded_since_retirement and self.slots_in_use < self._max_connections
+        if is_harmless and pool.retired == [connection] and idle_s < self._long_idle_s:
+            self._mark_unused(connection, self._by_lifetime[LONG_WATCH_S], LONG_WATCH_S)
+        else:
+            connection.close()
 
     def ended(self, connection: SenderConnection) -> None:
         """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
         if connection.responded_at is None:
             return
-        if self.loop.time() - connection.responded_at >= EARLY_CLOSE_S:
-            self.outlived(connection)
+        pool, idle_s = connection.pool, self._idle_time(connection)
+        if idle_s >= EARLY_CLOSE_S:
+            self._no_keep_alive.pop(pool.endpoint, None)
+            self._idle_timeouts.record_close(pool.endpoint, idle_s, self.loop.time())
             return
-        pool = connection.pool
         pool.keeps_alive = False
-        pool.idle, pool.watched = [], pool.watched + pool.idle
+        while pool.idle:
+            self._retire(pool.idle.pop())
         self._no_keep_alive[pool.endpoint] = None
         if len(self._no_keep_alive) > MAX_CLOSERS:
             self._no_keep_alive.popitem(last=False)
@@ -331,9 +435,9 @@ class Pools:
     def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
-        self._unused.pop(connection, None)
+        self._unmark(connection)
         pool = connection.pool
-        for connections in (pool.idle, pool.watched):
+        for connections in (pool.idle, pool.watched, pool.retired):
             if connection in connections:
                 connections.remove(connection)
         self.free_slot(pool)
@@ -371,15 +475,21 @@ class Pools:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open_connections.add(connection)
         self._busy.add(connection)
-        self._start_timer()
+        if connection.fileno() >= self._file_limit * 3 // 4:  # every lower descriptor is in use
+            self._near_file_limit.add(connection)
+            self._relieve_file_limit()
 
-    def _start_timer(self) -> None:
-        if self._clock is None:
-            self._clock = self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
+    def check_by(self, check_at: float) -> None:
+        """Check the deadlines at the event loop time ``check_at``, unless an earlier check is planned."""
+        if check_at < self._next_check_at:
+            if self._clock is not None:
+                self._clock.cancel()
+            self._next_check_at, self._clock = check_at, self.loop.call_at(check_at, self._tick)
 
     def closed(self, connection: SenderConnection) -> None:
         """Stop tracking a closed connection. During shutdown, wake :meth:`close` if it was the last."""
         self._open_connections.discard(connection)
+        self._near_file_limit.discard(connection)
         self._busy.discard(connection)
         if self._closing is not None and not self._open_connections and not self._closing.done():
             self._closing.set_result(None)
@@ -387,21 +497,20 @@ class Pools:
     def _tick(self) -> None:
         """Time out overdue waiters and connections, close surplus idle ones, and restart the timer if needed."""
         now = self.loop.time()
+        self._next_check_at, self._clock = NEVER, None
         for waiter in [pending_waiter for pending_waiter, until in self._deadlines.items() if until <= now]:
             _abandon_waiter(waiter)
         # Unused connections expire in order, except that waiters shorten the deadlines of their pool's watched ones.
         candidates = chain(self._busy, *(pool.watched for pool in self._waiting))
         for connection in [candidate for candidate in candidates if candidate.deadline <= now]:
             connection.expire()
-        for connection in list(takewhile(lambda unused: unused.deadline <= now, self._unused)):
-            connection.expire()
-        while len(self._unused) > MAX_IDLE:
-            self._close_least_recently_used()
-        self._clock = (
-            self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
-            if self._open_connections or self._deadlines
-            else None
-        )
+        for queue in (self._observed, *self._by_lifetime.values()):
+            for connection in list(takewhile(lambda unused: unused.deadline <= now, queue)):
+                connection.expire()
+        self.evict(len(self._unused) - MAX_IDLE)
+        upcoming = chain(self._busy, *(islice(queue, 1) for queue in (self._observed, *self._by_lifetime.values())))
+        next_deadline = now if self._deadlines else min((connection.deadline for connection in upcoming), default=NEVER)
+        self.check_by(max(next_deadline, now + DEADLINE_CHECK_INTERVAL_S))
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""

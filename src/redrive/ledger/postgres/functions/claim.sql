@@ -7,7 +7,7 @@
 --
 -- A route is a handler version, a share is a tenant, and a flow is the queue for one route, destination and tenant. A
 -- lane is first attempts (0), retries (1) or replays (2). A gate is a limit scope. The type claim is defined in
--- migration 32.
+-- migration 32. Throttled flows are parked, so that none of the four reads them (claim_parking.sql).
 --
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
 -- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
@@ -23,7 +23,7 @@
 --
 -- The remaining parameters are the worker's round-robin positions: see select_fairly_1. The last row is not a delivery.
 -- Its info column holds the new positions and the throttling status as JSON. In the other rows, info holds the job's
--- options, or null.
+-- options, the event's version (see event_options_1), or null.
 CREATE OR REPLACE FUNCTION {schema}.reserve_3(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                               lease_us bigint, since bigint, lost boolean, solo boolean,
                                               at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
@@ -51,12 +51,20 @@ DECLARE
   probes    bigint[] := '{}';
   full_up   boolean := false;              -- a scope with a concurrency limit throttled some work
   refill_at bigint;
+  parking   record;                        -- see parking_summary_1
+  unparking boolean;                       -- parked deliveries may be next, and only select_fairly_1 unparks them
+  throttled boolean;                       -- the search met throttled deliveries
+  ready_routes bigint[];
+  permit_seqs  bigint[] := '{}';
 BEGIN
   -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
-    RETURN QUERY SELECT a.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
+    RETURN QUERY SELECT a.*, CASE WHEN a.event_id IS NULL
+                   THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
+                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                         WHERE e.event_id = a.event_id) END
                  FROM {schema}.adopt_1(by_worker, lease_us, since) a;
     IF FOUND THEN
       RETURN;
@@ -66,10 +74,14 @@ BEGIN
   IF without IS NOT NULL THEN
     PERFORM {schema}.exclude_1(without);
   END IF;
+  parking := {schema}.wake_parked_1(of_routes, now_us);
+  unparking := parking.check_at IS NOT NULL
+               AND (parking.is_draining OR parking.woken_at IS NOT NULL OR parking.check_at <= now_us);
   c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives,
-                            without IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair');
-  IF due_from IS NOT NULL AND c.room > 0 AND NOT solo THEN
+                            without IS NOT NULL OR parking.check_at IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries_1('{schema}.delivery_state_fair');
+  IF due_from IS NOT NULL AND c.room > 0 AND NOT solo AND NOT unparking THEN
     all_due := {schema}.select_all_due_1(c, of_routes, due_from);
     complete := all_due.is_complete;
   END IF;
@@ -83,7 +95,8 @@ BEGIN
     END IF;
   ELSE
     SELECT (SELECT s.available_at FROM {schema}.delivery_state s
-            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1),
+            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+            ORDER BY s.available_at, s.seq LIMIT 1),
            NOT solo AND EXISTS (
              SELECT 1 FROM unnest(of_routes) r (route)
              WHERE (SELECT s.route FROM {schema}.delivery_state s
@@ -99,19 +112,17 @@ BEGIN
     IF solo THEN
       c := {schema}.select_solo_1(c, of_routes);
     ELSE
-      IF cardinality(of_routes) > 4 THEN
-        of_routes := {schema}.ready_routes_1(of_routes);
-      END IF;
-      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, of_routes) END;
+      ready_routes := CASE WHEN cardinality(of_routes) > 4 THEN {schema}.ready_routes_1(of_routes) ELSE of_routes END;
+      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, ready_routes) END;
       IF c.room > 0 AND c.hops > 0 THEN
-        c := {schema}.select_fairly_1(c, of_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
+        c := {schema}.select_fairly_1(c, ready_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
                                       flow_lines, flow_shares, flow_flows, low_flows, low_ats);
         wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
       END IF;
     END IF;
   END IF;
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair')
-          - dead;
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries_1('{schema}.delivery_state_fair') - dead;
   IF without IS NOT NULL THEN
     PERFORM {schema}.exclude_1('[]');
   END IF;
@@ -119,16 +130,20 @@ BEGIN
   now_us := c.now_us;
   selected := c.selected;
   IF c.leased <> '{}' THEN
-    c.leased := c.leased || {schema}.lease_1(by_worker, selected, now_us, lease_us);
-    RETURN QUERY SELECT l.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
+    c.leased := c.leased || {schema}.lease_2(c);
+    RETURN QUERY SELECT l.*, CASE WHEN l.event_id IS NULL
+                   THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
+                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                         WHERE e.event_id = l.event_id) END
                  FROM {schema}.leases_1(c.leased) l;
   ELSIF selected <> '{}' THEN
-    -- This is lease_1 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
+    -- This is lease_2 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
     RETURN QUERY
     WITH leased AS (
       UPDATE {schema}.delivery_state s
       SET disposition = 1, attempt = s.attempt + 1, fence = s.fence + 1, leased_by = by_worker,
-          leased_until = now_us + lease_us, started_at = now_us, stage = CASE WHEN s.stage = 2 THEN 2 ELSE 0 END
+          leased_until = now_us + lease_us, started_at = now_us, stage = CASE WHEN s.stage = 2 THEN 2 ELSE 0 END,
+          parked = NULL, limited = s.seq = ANY (c.limited_seqs)
       WHERE s.ctid = ANY (selected) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
       RETURNING s.seq, s.priority, s.available_at, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence,
                 s.deferrals, s.ambiguous
@@ -140,7 +155,8 @@ BEGIN
                 ELSE (SELECT h.policy_version FROM {schema}.generation h
                       WHERE h.seq = s.seq AND h.generation = s.generation) END,
            e.event_id, e.event_type, e.occurred_at, s.available_at,
-           CASE WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
+           CASE WHEN e.payload_version IS NOT NULL THEN {schema}.event_options_1(e.payload_version)
+                WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
                 THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = s.seq) END
     FROM (SELECT * FROM leased l ORDER BY l.priority, l.available_at, l.seq) s
     JOIN {schema}.delivery d ON d.seq = s.seq LEFT JOIN {schema}.event e ON e.event_seq = d.event_seq
@@ -149,20 +165,41 @@ BEGIN
 
   IF c.limited_seqs <> '{}' THEN
     probes := {schema}.charge_1(now_us, c.gates, c.gate_used, c.limited_seqs, c.limited_limits);
+    IF EXISTS (SELECT FROM {schema}.gate g WHERE g.gate = ANY (c.gates) AND g.concurrency IS NOT NULL) THEN
+      permit_seqs := c.limited_seqs;
+    END IF;
   END IF;
   IF c.exhausted <> '{}' THEN
     SELECT o.open_at, o.full_up INTO refill_at, full_up FROM {schema}.opens_1(c.exhausted, now_us) o;
   END IF;
+  throttled := c.closed OR c.exhausted <> '{}';
+  IF unparking OR throttled THEN
+    parking := {schema}.wake_parked_1(of_routes, now_us);
+  END IF;
+  IF NOT solo THEN
+    c.cut := c.cut OR coalesce(parking.check_at <= now_us, false);
+    c.closed := c.closed OR parking.opens_at IS NOT NULL;
+    full_up := full_up OR parking.awaits_permit;
+    c.open_at := least(c.open_at, CASE WHEN parking.opens_at <= now_us THEN now_us + 25000 ELSE parking.opens_at END,
+                       CASE WHEN parking.awaits_permit THEN now_us + 100000 END);   -- as in opens_1
+  END IF;
   info := json_build_object(
     'at', c.tenant_cursors, 'flows', c.flow_cursors, 'low_flows', c.low_flows, 'low_ats', c.low_ats,
     'probes', probes, 'solo', solo_due, 'more', c.cut AND c.room > 0, 'full', full_up,
-    'closed', c.closed OR c.exhausted <> '{}', 'waited', c.waited_us, 'now', now_us,
+    'closed', c.closed OR throttled, 'parked', c.closed AND NOT throttled, 'limited', permit_seqs,
+    'waited', c.waited_us, 'now', now_us,
     'complete', complete, 'dead_entries', dead, 'rival', rival,
     'look_at', least(nullif(c.open_at, 9223372036854775807),   -- a pause without an end
                      refill_at, CASE WHEN c.room > 0 AND NOT solo THEN wake_at END));
   RETURN NEXT;
 END
 $$;
+
+-- Encode an event's payload version in the format of a job's options, which every release can parse. Null stays null.
+CREATE OR REPLACE FUNCTION {schema}.event_options_1(payload_version int) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT '{"priority":2,"event_version":' || payload_version::text || '}'
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.event_options_1 TO PUBLIC;   -- see claim_parking.sql
 
 -- Start a claim for want deliveries. It has no room while all work is paused or blocked.
 CREATE OR REPLACE FUNCTION {schema}.new_claim_1(by_worker int, lease_us bigint, now_us bigint, want int, gated boolean,
@@ -282,7 +319,8 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.wake_1(now_us bigint) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   due tid[] := ARRAY(SELECT s.ctid FROM {schema}.delivery_state s
-                     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 AND s.available_at <= now_us
+                     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+                       AND s.available_at <= now_us
                      ORDER BY s.available_at, s.seq LIMIT 1000 FOR UPDATE SKIP LOCKED);
 BEGIN
   UPDATE {schema}.delivery_state s SET stage = 0
@@ -295,6 +333,7 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.next_wake_1() RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (SELECT s.available_at FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1);
+          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
+          ORDER BY s.available_at, s.seq LIMIT 1);
 END
 $$;

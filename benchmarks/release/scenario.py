@@ -1,0 +1,93 @@
+"""Drain and enqueue rates of the working tree against the last release, at default settings.
+
+The versions alternate in rounds of about two seconds, because a virtual machine's speed drifts between longer runs.
+"""
+
+from __future__ import annotations
+
+import compileall
+import io
+import json
+import os
+import select
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+from zipfile import ZipFile
+
+from benchmarks.scenario import DATABASES, ROOT, Context, Figures, Row, RunFailed, Scenario
+from benchmarks.support.worker_command import TIMEOUT_S, environment
+
+RELEASE, RELEASE_COMMIT = "0.6.0", "4315c5d64f24b36932e43e307f62411a5eb89cd7"
+JOBS = 3_000
+TITLES = {
+    "drain": "no-op jobs",
+    "failures": "failing jobs",
+    "batch": "batch enqueue",
+    "enqueue": "single enqueues",
+    "transaction": "transactional enqueues",
+}
+
+
+class Versions:
+    """One long-lived process and ledger for each version and database."""
+
+    def __init__(self, context: Context) -> None:
+        archive = subprocess.check_output(["git", "archive", "--format=zip", "-0", RELEASE_COMMIT, "src"], cwd=ROOT)
+        ZipFile(io.BytesIO(archive)).extractall(context.folder)
+        self._context = context
+        self._sources = {"current": ROOT / "src", "release": context.folder / "src"}
+        self._children: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
+        for source in self._sources.values():
+            compileall.compile_dir(source, quiet=1)
+
+    def measure(self, database: str, version: str) -> Figures:
+        if (database, version) not in self._children:
+            self._children[database, version] = self._start(database, version)
+        child, source = self._children[database, version], self._sources[version]
+        assert child.stdin is not None
+        assert child.stdout is not None
+        child.stdin.write(b"\n")
+        if not select.select([child.stdout], [], [], TIMEOUT_S)[0]:
+            raise RunFailed(f"a round took over {TIMEOUT_S} s")
+        figures = json.loads(child.stdout.readline())
+        if not Path(figures["module"]).is_relative_to(source):
+            raise RunFailed(f"redrive was imported from {figures['module']} instead of {source}")
+        return figures
+
+    def _start(self, database: str, version: str) -> subprocess.Popen[bytes]:
+        context = self._context
+        url = context.stack.enter_context(context.ledger_url(database))
+        command = [sys.executable, "-m", "benchmarks.release.child", url, str(context.scaled(JOBS))]
+        env = environment(PYTHONPATH=f"{self._sources[version]}{os.pathsep}{ROOT}")
+        child = subprocess.Popen(
+            command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, cwd=context.folder
+        )
+        context.stack.enter_context(child)
+        context.stack.callback(child.kill)
+        return child
+
+
+SCENARIO = Scenario(
+    rows=[
+        Row(
+            f"{database}_{figure}",
+            f"{label}: {title}",
+            f"{database}_current",
+            figure,
+            baseline=f"{database}_release",
+            baseline_title=RELEASE,
+            at_least=0.9,
+        )
+        for database, label in DATABASES.items()
+        for figure, title in TITLES.items()
+    ],
+    workloads={
+        f"{database}_{version}": partial(Versions.measure, database=database, version=version)
+        for database in DATABASES
+        for version in ("current", "release")
+    },
+    setup=Versions,
+    runs=25,
+)
