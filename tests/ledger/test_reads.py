@@ -862,7 +862,6 @@ def test_dead_letter_view_includes_its_failure_details(with_dead_letters: Ledger
         "delivery": oldest.delivery,
         "lock": None,
         "sequence": None,
-        "event_version": None,
         "key": "a0",
         "generation": 0,
         "replay_id": None,
