@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
@@ -38,6 +39,12 @@ def can_be_tested(baselines: Iterable[Sequence[Any]]) -> bool:
     return any(WEBHOOK in failed_in for *_, failed_in in baselines)
 
 
+def verification_command(destinations: Iterable[str]) -> str:
+    """Return the command that sends a test event to the first webhook destination among ``destinations``."""
+    destination_id = next((name for name in destinations if name.startswith("dst_")), "NAME")
+    return f"redrive destination test {shlex.quote(destination_id)}"
+
+
 def check_fixed(returning: int, unmended: Callable[[], Sequence[str]], *, testable: bool = True) -> None:
     """Raise :class:`Conflict` if deliveries failed in an earlier replay and there is no evidence of a fix.
 
@@ -50,5 +57,5 @@ def check_fixed(returning: int, unmended: Callable[[], Sequence[str]], *, testab
             f"{', '.join(unchanged)} has changed since",
             param="attended",
             hint="confirm the replay at a terminal or in the console"
-            + (", or verify the fix first with: redrive destination test NAME" if testable else ""),
+            + (f", or verify the fix first with: {verification_command(unchanged)}" if testable else ""),
         )

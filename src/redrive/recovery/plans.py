@@ -31,7 +31,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
 from redrive.recovery import copy_plans, resend, rules
-from redrive.recovery.access import can_be_tested, check_fixed, check_person
+from redrive.recovery.access import can_be_tested, check_fixed, check_person, verification_command
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.kinds.base import invalid_cursor
 from redrive.recovery.kinds.registry import kind_of, kind_of_preview, kind_of_selection
@@ -434,7 +434,7 @@ def check_plan(
         raise Conflict(
             f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
             param="selection",
-            hint="change the destination, deploy the handler, or run redrive destination test NAME first"
+            hint=f"first change the destination, deploy the handler, or run: {verification_command(unchanged)}"
             if can_be_tested(preview.died)
             else "deploy a fix first, or ask an admin to change the recovery rules",
         )
