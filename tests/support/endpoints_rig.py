@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.cli_rig import receiver
@@ -63,10 +64,12 @@ class Saas:
 def saas_rig(url, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
     with receiver() as hooks:
+        started_at = time.monotonic()
         rig = Saas(url, hooks)
         with rig.app:
             yield rig
-            rig.clock.advance(1)  # PostgreSQL dates a claim after the previous one, even if the clock stands still
+            # SQL calls and commands use the real clock, and PostgreSQL dates each claim after the previous one.
+            rig.clock.advance(time.monotonic() - started_at + 1)
             problems = rig.app.operations.verify().problems
             assert not problems, problems
 
