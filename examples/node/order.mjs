@@ -7,7 +7,7 @@ try {
   await db.query('BEGIN')
   await db.query('INSERT INTO orders (id) VALUES ($1) ON CONFLICT DO NOTHING', [order])
   const { rows: [{ decided }] } = await db.query(
-    `SELECT * FROM redrive.publish('jobs.receipt', $1, event_id => $2, delay => '1 second', version => 2)`,
+    `SELECT * FROM redrive.publish('jobs.receipt', $1, event_id => $2, destination => 'jobs', delay => '1 second', version => 2)`,
     [JSON.stringify({ order }), JSON.stringify(['receipt', order])])
   if (!['created', 'duplicate'].includes(decided)) throw new Error(`not published: ${decided}`)
   await db.query('COMMIT')

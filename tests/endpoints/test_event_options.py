@@ -149,6 +149,29 @@ def test_sql_takes_the_options_and_rejects_the_same_values_as_python(saas, endpo
                 saas.app.publish(**event, **options)
 
 
+@on_postgres
+@pytest.mark.parametrize(
+    "call",
+    [
+        "publish('a', '{}', '1', %s, destination => %s)",
+        """publish_many(json_build_array(json_build_object(
+            'event_type', 'a', 'payload', '{}'::json, 'event_id', 1, 'tenant', %s::text, 'destination', %s::text)))""",
+    ],
+    ids=["publish", "publish_many"],
+)
+def test_sql_event_with_a_destination_reaches_no_other_destination(saas, endpoint, call):
+    jobs = saas.acme.create(saas.hooks.url("/jobs"))
+    query = f"SELECT deliveries FROM redrive.{call}"
+    with psycopg.connect(saas.url, autocommit=True) as conn:
+        for arguments in (["globex", jobs.id], ["acme", "unknown"], ["acme", ""]):
+            with pytest.raises(psycopg.errors.InvalidParameterValue):
+                conn.execute(query, arguments)
+        ((delivery_id,),) = conn.execute(query, ["acme", jobs.id]).fetchone()
+    assert saas.app.operations.show(delivery_id).destination == jobs.id
+    assert not saas.app.publish("a", {}, event_id=1, tenant="acme", destination=jobs.id).created
+    assert not saas.app.plans.preview(Resend(destination=endpoint.id, backfill=True)).copies
+
+
 @on_sqlite
 def test_version_refused_for_an_older_worker_leaves_no_event_in_the_transaction(saas, endpoint):
     saas.app.ledger.transact_sync(

@@ -76,20 +76,21 @@ BEGIN
 END
 $$;
 
--- Publish an event to each of the tenant's destinations that subscribes to its type. A duplicate returns the deliveries
--- of the first publish. decided has the same values as in enqueue().
+-- Publish an event to each of the tenant's destinations that subscribes to its type, or only to destination.
+-- A duplicate returns the deliveries of the first publish. decided has the same values as in enqueue().
 CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
                                             tenant text DEFAULT 'default', scope text DEFAULT NULL,
                                             content_type text DEFAULT 'application/json',
                                             occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
                                             body bytea DEFAULT NULL, delay interval DEFAULT NULL,
-                                            at timestamptz DEFAULT NULL, version integer DEFAULT NULL)
+                                            at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
+                                            destination text DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
 BEGIN
   event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
-  event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), '');
+  event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
   RETURN QUERY
   SELECT {schema}.to_text('evt', event.id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
@@ -115,9 +116,12 @@ BEGIN
            {schema}.with_event_options(
              e.head, {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
              {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
-             {schema}.member_of(b.members, b.vals, 'version'), b.place) AS head
+             {schema}.member_of(b.members, b.vals, 'version'),
+             {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
+             b.place) AS head
     FROM {schema}.batch_of(
-           items, '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version}')
+           items,
+           '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version, destination}')
            AS b,
          LATERAL {schema}.event_of(
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),

@@ -405,18 +405,29 @@ BEGIN
 END
 $$;
 
--- Validate an event's timing and payload version, and add them to a head from event_of.
-CREATE OR REPLACE FUNCTION {schema}.with_event_options(head text, delay interval, at timestamptz, version json, place text)
+-- Validate an event's timing, payload version and destination, and add them to a head from event_of.
+CREATE OR REPLACE FUNCTION {schema}.with_event_options(head text, delay interval, at timestamptz, version json,
+                                                       target text, place text)
 RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-  digits CONSTANT text := nullif({schema}.bare(version), 'null');
+  digits    CONSTANT text := nullif({schema}.bare(version), 'null');
+  target_id text;
 BEGIN
-  IF delay IS NULL AND at IS NULL AND digits IS NULL THEN
+  IF delay IS NULL AND at IS NULL AND digits IS NULL AND target IS NULL THEN
     RETURN head;
   ELSIF digits COLLATE "C" !~ '^[1-9][0-9]{0,4}$' OR lpad(digits, 5, '0') COLLATE "C" > '32767' THEN
     PERFORM {schema}.bad_input(place || 'version must be an integer from 1 to 32767');
   END IF;
-  RETURN (SELECT head::jsonb || jsonb_build_object('payload_version', digits::integer, 'delay', t.wait, 'due', t.due)
+  IF target IS NOT NULL THEN
+    PERFORM {schema}.check_label(target, place || 'destination');
+    {statement destination_resolve(head::json ->> 'tenant', target)} INTO target_id;
+    IF target_id IS NULL THEN
+      PERFORM {schema}.bad_input(format('%sdestination must be the name or ID of a destination of tenant %s, not %s',
+                                        place, head::json -> 'tenant', to_json(target)));
+    END IF;
+  END IF;
+  RETURN (SELECT head::jsonb || jsonb_build_object('payload_version', digits::integer, 'delay', t.wait, 'due', t.due,
+                                                   'target', target_id)
           FROM {schema}.timing_of(delay, at, place) AS t);
 END
 $$;
