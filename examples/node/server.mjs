@@ -14,6 +14,7 @@ const jobs = {
   'jobs.receipt/2': (db, { order }) =>
     db.query('UPDATE orders SET receipt = $1 WHERE id = $2', [readFileSync('receipt.txt', 'utf8'), order]),
   'jobs.cleanup/1': (db, { due }) => db.query('DELETE FROM sessions WHERE expires_at < $1', [due]),
+  'redrive.test/1': () => {}, // sent by `redrive destination test`
 }
 
 const app = express()

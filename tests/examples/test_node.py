@@ -148,13 +148,13 @@ def test_page_leads_to_a_recovered_failure_and_a_scheduled_call(
     for variable in ("DATABASE_URL", "REDRIVE_LEDGER"):
         monkeypatch.setenv(variable, database)
     blocks = re.findall(r"```sh\n(.*?)```", PAGE.replace("3000", str(port)), re.DOTALL)
-    (install, *setup), (serve, up), publish, recover, schedule = map(str.splitlines, blocks)
+    (install, *setup), (serve, up), publish, recover, schedule, add_tenant = map(str.splitlines, blocks)
     packages = {package.partition("@")[0] for package in install.split()[2:]}
     assert packages == json.loads((EXAMPLE / "package.json").read_text())["dependencies"].keys()
 
     def execute(lines: list[str]) -> list[str]:
         return [
-            ok(*shlex.split(line)[1:]).out
+            ok(*shlex.split(line.replace("$PWD", str(tmp_path)))[1:]).out
             if line.startswith("redrive ")
             else subprocess.check_output(["/bin/sh", "-c", line], text=True, timeout=RUN_S)
             for line in lines
@@ -185,5 +185,5 @@ def test_page_leads_to_a_recovered_failure_and_a_scheduled_call(
             assert [client.post("/jobs", content=content).status_code for content in (body, "{}")] == [204, 401]
 
         conn.execute("INSERT INTO sessions VALUES ('expired', '-infinity'), ('live', 'infinity')")
-        execute(schedule)
+        execute([*schedule, *add_tenant, "redrive destination test jobs --tenant acme"])
         until(lambda: conn.execute("SELECT id FROM sessions").fetchall() == [("live",)])
