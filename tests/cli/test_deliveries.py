@@ -454,7 +454,7 @@ def test_status_headline_reports_the_main_problem(folder: Path, local_receiver: 
     assert headline().endswith("redrive up")
     ok("delivery", "cancel", later, "--reason", "x", "-y")
     work(folder)
-    assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive dead count", headline())
+    assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive failures", headline())
     ok("destination", "add", "orders", local_receiver.url("/ok"), "--allow-http")
     ok("publish", "a.b", "{}", "--event-id", "1")
     ok("destination", "disable", "orders", "--reason", "x", "-y")

@@ -8,6 +8,7 @@ from typing import Final
 
 from rich.text import Text
 
+from redrive.cli.gates import gate_text
 from redrive.cli.health_output import headline, progress_headline
 from redrive.cli.output import escape_controls, format_ago, format_count, format_utc
 from redrive.domain.outcome import OutcomeKind
@@ -59,7 +60,7 @@ def format_last_result(view: DeliveryView | DeadLetterView) -> str:
 
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
-    subject = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
+    subject = gate_text(pause.kind, pause.name, names)
     until = "resumed" if pause.until_at is None else f"{format_utc(pause.until_at)} ({format_ago(pause.until_at, now)})"
     since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""

@@ -137,7 +137,8 @@ def _gate_from_options(options: Mapping[str, Any]) -> Gate:
 
 def gate_text(kind: str, name: str, names: Mapping[str, str]) -> str:
     """Format a limit scope for display: ``destination acme``."""
-    return "everything" if kind == "all" else f"{kind} {names.get(name, name)}"
+    label = names.get(name, name) if kind == "destination" else name
+    return "everything" if kind == "all" else f"{kind} {label}"
 
 
 def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:

@@ -67,7 +67,7 @@ def headline(view: StatusView, cause: str, next_step: str | None = None) -> str:
     """Join a cause, the number of open dead letters and the next step."""
     if view.dead_letters_open.count:
         cause += f"; {format_count(view.dead_letters_open, 'open dead letter')}"
-        next_step = next_step or "see why: redrive dead count"
+        next_step = next_step or "see why: redrive failures"
     return f"{cause} | {next_step or 'nothing to do'}"
 
 

@@ -121,7 +121,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
         session.out.note(f"stored in the ledger: the retention periods {default_rules}")
     elif created and not app.has_explicit_retention:
         session.out.note(
-            f"the ledger keeps every delivery; to limit its size, add this to {FILE}: "
+            f"the ledger keeps every delivery; to limit its size, add this at the top of {FILE}: "
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
