@@ -80,6 +80,12 @@ def leave_the_worker_idle(world):
     world.wait(5 * MINUTE)
 
 
+@case("schedule_stuck", "warning", 0, None, None, clears=False)
+def schedule_an_event_that_reaches_nobody(world):
+    world.app.tenant_schedules.set("report", tenant="acme", every="1m", event_type="a", destination=world.endpoint)
+    world.desk.change("UPDATE @tenant_schedule SET error = ?", "the destination does not subscribe")
+
+
 @case("not_consumed", "warning", 3, "not_consumed", None, clears=False)
 def observe_a_queue_without_a_consumer(world):
     (replay,) = world.app.releases.list_running()

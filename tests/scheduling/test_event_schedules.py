@@ -11,6 +11,11 @@ pytestmark = pytest.mark.promise("event-schedule")
 REPORT = {"every": "1h", "event_type": "report.due", "tenant": "acme"}
 
 
+def stuck_schedules(app, tenant=None):
+    blockers = app.insight.health(tenant=tenant).blockers
+    return [(blocker.tenant, blocker.name) for blocker in blockers if blocker.code == "schedule_stuck"]
+
+
 @pytest.mark.full_except("sqlite")
 def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saas):
     endpoint, _ = (saas.acme.create(saas.hooks.url(path)) for path in ("/jobs", "/other"))
@@ -21,10 +26,15 @@ def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saa
     saas.hooks.answers["/jobs"] = 500
     with saas.application(schedules=schedules) as app:
         for _ in range(3):
-            app.run(burst=True)
             saas.clock.advance("1h")
+            app.run(burst=True)
         skipped, run = app.schedules.history("report")
         assert not app.schedules.history("broken", decision="run")
+        assert stuck_schedules(app) == []  # no worker is running
+        table = "worker" if saas.url.startswith("sqlite") else "redrive.worker"
+        revive_newest = f"UPDATE {table} SET stopped_at = NULL WHERE worker = (SELECT max(worker) FROM {table})"
+        app.ledger.transact_sync(lambda tx, now: tx.run(revive_newest))
+        assert stuck_schedules(app) == [(None, "broken")]
     assert (skipped.decision, saas.received()) == ("overlap_skipped", [run.delivery] * 2)
     path, headers, body = saas.hooks.seen[0]
     assert (path, headers["redrive-event-type"], headers["redrive-event-version"]) == ("/jobs", "report.due", "2")
@@ -44,9 +54,11 @@ def test_tenants_schedules_are_isolated_and_keep_a_run_that_reaches_nobody(saas)
     saas.work(after="1h")
     assert [(path, headers["redrive-event-version"]) for path, headers, _ in saas.hooks.seen] == [("/acme", "2")]
     assert "report.due" in schedules.get("report", tenant="zenith").error
+    assert (stuck_schedules(saas.app), stuck_schedules(saas.app, "acme")) == ([("zenith", "report")], [])
     saas.zenith.update(zenith, event_types=["report.due"])
     saas.work(after="1m")
     assert saas.received("/zenith") == [schedules.get("report", tenant="zenith").last.delivery]
+    assert stuck_schedules(saas.app) == []
     assert schedules.set("report", "job", tenant="acme", every="1h", allow_unknown=True).event_type is None
 
 

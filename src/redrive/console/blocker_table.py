@@ -17,6 +17,7 @@ _TITLES: Final = {
     BlockerCode.SEQUENCE_STOPPED: "{} has been stopped",
     BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
+    BlockerCode.SCHEDULE_STUCK: "{} has been unable to run",
     BlockerCode.PAUSED: "{} has been paused",
     BlockerCode.NOT_CONSUMED: "{} has had replayed messages waiting for a consumer",
     BlockerCode.OVERLOAD: "{} has been overloaded",

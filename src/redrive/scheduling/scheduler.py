@@ -140,7 +140,14 @@ class Scheduler:
         except Exception as exc:  # raising it would make the worker back off from all schedules
             _log.error("schedule %s cannot enqueue its run, and will try again", schedule.name, exc_info=exc)
             self._rejected_until[schedule.name] = self._ledger.estimate() + REJECTED_RETRY_US
+            self._ledger.transact_sync(partial(self._take_over, schedule), "maintenance")
             return False
+
+    def _take_over(self, schedule: Schedule, tx: Tx, now: int) -> None:
+        """Become the owner of a schedule that cannot advance, which would otherwise look removed after a restart."""
+        state = schedules.lock(tx, now, schedule.name)
+        if state is not None and state.timing == str(schedule.timing) and self._should_take_over(state):
+            schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=self._worker_number()))
 
     def _process_prepared(
         self, schedule: Schedule, runs: list[ScheduledRun], insert: InsertRuns, tx: Tx, now: int

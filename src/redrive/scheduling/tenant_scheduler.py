@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.schedule import DueDecision, decide_due_times, elapsed_due_times, starts_at
-from redrive.domain.units import MINUTE, SECOND
+from redrive.domain.units import SECOND
 from redrive.errors import Conflict, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import tenant_schedules
@@ -122,7 +122,7 @@ def _plan(row: TenantScheduleRow, now: int) -> _Plan:
 
 def _retry_at(blocked_since: int, now: int) -> int:
     """Return when to check a blocked schedule again. The backoff keeps thousands of blocked schedules cheap."""
-    return now + min(max((now - blocked_since) // 2, 2 * SECOND), MINUTE)
+    return now + min(max((now - blocked_since) // 2, 2 * SECOND), tenant_schedules.MAX_RETRY_US)
 
 
 def _commit(plans: Sequence[_Plan], insert: InsertRuns, tx: Tx, now: int) -> None:

@@ -23,6 +23,8 @@ class BlockerCode(enum.StrEnum):
     """A destination's signing secrets have all expired."""
     NOT_STARTING = "not_starting"
     """Due work does not start, and no other blocker explains it."""
+    SCHEDULE_STUCK = "schedule_stuck"
+    """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
     PAUSED = "paused"
     """An operator has paused the scope."""
     NOT_CONSUMED = "not_consumed"
@@ -77,7 +79,7 @@ class WorkBlocker(Record):
     code: BlockerCode
     severity: BlockerSeverity
     scope: str
-    """``all``, ``handler``, ``pool``, ``tenant``, ``destination``, ``credential`` or ``sequence``."""
+    """``all``, ``handler``, ``pool``, ``tenant``, ``destination``, ``credential``, ``sequence`` or ``schedule``."""
     name: str
     """The scope's name, or a registered destination's ID. Empty for ``all``."""
     tenant: str | None

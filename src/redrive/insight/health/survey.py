@@ -9,6 +9,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
@@ -34,6 +35,8 @@ from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tables import schedules, tenant_schedules
+from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tx import Tx
 
 MAX_BLOCKERS: Final = 1_000
@@ -79,6 +82,7 @@ def survey_health(
     if within == _EVERYTHING:
         survey.add_dead_letters()
         survey.add_background_work()
+        survey.add_stuck_schedules()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
     return survey.blockers.report(limit, complete=is_complete, incidents_only=incidents_only)
@@ -262,6 +266,18 @@ class _Survey:
         due = duties.next_due(self._tx, self._now - OVERDUE_US, duties.Served()) if self._tenant is None else None
         if due is not None and due.at < self._now - OVERDUE_US:
             self.blockers.add(self._finder.without_workers(due.at), NONE)
+
+    def add_stuck_schedules(self) -> None:
+        """Add the schedules that cannot publish their events, and so leave no delivery to find."""
+        stuck = tenant_schedules.list_stuck(self._tx, self._now, self._tenant, MAX_BLOCKERS)
+        for state in schedules.list_schedules(self._tx, self._now) if self._tenant is None else ():
+            can_run = state.live and not state.busy and state.paused_at is None
+            if state.handler == WEBHOOK and can_run and state.next_at < self._now - MAX_START_DELAY:
+                stuck.append(StuckSchedule(tenant=None, name=state.name, due_at=state.next_at, error=None))
+        for schedule in stuck:
+            scope = CauseScope("schedule", schedule.name, schedule.tenant)
+            describe = partial(wording.stuck_schedule, schedule)
+            self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
 
     def add_overloads(self) -> None:
         due = [group for group in self.groups if group.is_due]

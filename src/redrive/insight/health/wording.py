@@ -24,6 +24,7 @@ from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestina
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
@@ -233,6 +234,16 @@ def _arguments(destination: UnusableDestination) -> str:
 def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:
     check = " and check that a second run is safe" if is_imported else ""
     return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
+
+
+def stuck_schedule(schedule: StuckSchedule) -> Wording:
+    owner = "" if schedule.tenant is None else of_tenant(schedule.tenant)
+    option = "" if schedule.tenant is None else f" --tenant {shlex.quote(schedule.tenant)}"
+    return Wording(
+        f"schedule {schedule.name}{owner} cannot publish its event: {schedule.error or 'workers log the reason'}",
+        "check that its destination exists and subscribes to the event type",
+        f"redrive destination list{option}",
+    )
 
 
 def dead_letters(count: Count, tenant: str | None) -> Wording:

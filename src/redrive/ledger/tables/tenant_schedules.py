@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Container, Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.schedule import CatchUp, DueDecision, Overlap, Schedule
-from redrive.domain.units import HOUR
+from redrive.domain.units import HOUR, MINUTE
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tx import Row, Tx
+
+MAX_RETRY_US: Final = MINUTE
+"""Longest interval between two checks of a schedule that is blocked."""
 
 
 class TenantScheduleRow(NamedTuple):
@@ -101,6 +104,21 @@ def delete(tx: Tx, row: TenantScheduleRow) -> None:
 def check_times(tx: Tx) -> dict[str, int | None]:
     """Map each handler that has schedules to when a worker must next check them, or to None if all are paused."""
     return dict(tx.rows(sql("tenant_schedule_handlers")))
+
+
+class StuckSchedule(NamedTuple):
+    """A schedule whose due event is not published. A declared schedule stores neither its tenant nor its error."""
+
+    tenant: str | None
+    name: str
+    due_at: int
+    error: str | None
+
+
+def list_stuck(tx: Tx, now: int, tenant: str | None, limit: int) -> list[StuckSchedule]:
+    """Return the schedules of one tenant, or of all, that cannot publish their events."""
+    rows = tx.rows(sql("tenant_schedule_stuck"), (WEBHOOK, now + 2 * MAX_RETRY_US, tenant, limit))
+    return list(map(StuckSchedule._make, rows))
 
 
 def next_wakeup_at(tx: Tx, handlers: Container[str] | None = None) -> int | None:
