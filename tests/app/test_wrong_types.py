@@ -210,6 +210,7 @@ def test_error_names_the_parameter_and_the_expected_type(app):
         (lambda: asyncio.run(app.publish_many_async([{}])), "events", "Event"),
         (lambda: list(app.dead_letters.export({"handler": "mail"})), "filters", "DeadLetterFilter"),
         (lambda: redrive.WorkerSettings(breaker={"enabled": False}), "breaker", "BreakerRules"),
+        (lambda: app.recover(handler=app.task(name="ship")(lambda: None), reason="fixed"), "handler", "str"),
         (lambda: Redrive(worker={"slots": 4}), "worker", "WorkerSettings"),
         (lambda: Redrive(address_policy={"allow_http": True}), "address_policy", "AddressPolicy"),
     ]:
@@ -221,3 +222,15 @@ def test_error_names_the_parameter_and_the_expected_type(app):
 def test_bug_in_the_callers_own_code_is_not_blamed_on_an_argument(app):
     with pytest.raises(AttributeError):
         app.enqueue_many(JobSpec("mail", key=order.id) for order in [{}])
+
+
+def test_integer_tenant_of_a_job_means_its_decimal_text(app):
+    task = app.task(name="bill")(lambda: None)
+    jobs = [
+        task.using(tenant=7).enqueue(),
+        app.enqueue("mail", tenant=7),
+        *app.enqueue_many([JobSpec("mail", key=1, tenant=7)]),
+    ]
+    assert [app.operations.show(job.delivery_id).tenant for job in jobs] == ["7"] * 3
+    assert not app.enqueue("mail", key=1, tenant="7").created
+    assert app.batch([task.spec()], tenant=7).tenant == "7"

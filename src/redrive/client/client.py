@@ -154,7 +154,7 @@ class Client(EraseTenantMixin, RecoverMixin):
         payload: Any = None,
         *,
         key: Key | Unique = UNIQUE,
-        tenant: str = "default",
+        tenant: str | int = "default",
         scope: str | None = None,
         destination: str = "",
         delay: float | timedelta | str | None = None,
@@ -210,7 +210,7 @@ class Client(EraseTenantMixin, RecoverMixin):
             handler,
             payload,
             key,
-            tenant,
+            tenant_name(tenant),
             scope,
             destination,
             delay,
@@ -255,6 +255,7 @@ class Client(EraseTenantMixin, RecoverMixin):
         from redrive.client.batches import RemoteBatch
 
         members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
+        tenant = None if tenant is None else tenant_name(tenant)
         tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), "default")
         body = {
             "jobs": [_encode_member(spec, tenant) for spec in members],

@@ -28,7 +28,7 @@ from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
-from redrive.domain.values import check_label
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult, EnqueueRequest, MergingEnqueueRequest
@@ -73,7 +73,7 @@ class BatchDraft:
     def __init__(
         self, producer: Producer, tenant: str | None, allow_unknown: bool, connection: Any, batch_id: str = ""
     ) -> None:
-        self.tenant = None if tenant is None else check_label(tenant, "tenant")
+        self.tenant = None if tenant is None else check_label(tenant_name(tenant), "tenant")
         self.batch_id = batch_id
         self._producer = producer
         self._ledger = producer.ledger

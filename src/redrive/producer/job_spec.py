@@ -22,7 +22,7 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.schedule import Schedule, format_due_time
-from redrive.domain.values import check_label, check_slug, due_time_us, duration_us
+from redrive.domain.values import check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.process.running_job import running_job
 from redrive.worker.jobs import JobHandler
@@ -85,6 +85,10 @@ class JobSpec:
     timeout: float | timedelta | str | None = field(default=None, kw_only=True)
     retry_on: RetryOn | None = field(default=None, kw_only=True)
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.tenant, str):
+            object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
 def prepare_job(

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from redrive.process.argument_types import ReportsWrongTypes
+from redrive.domain.values import tenant_name
+from redrive.process.argument_types import ReportsWrongTypes, require_type
 
 if TYPE_CHECKING:
     from redrive.recovery.recovery_report import RecoveryReport
@@ -29,7 +30,7 @@ class RecoverMixin(ReportsWrongTypes):
         reason: str,
         handler: str | None = None,
         destination: str | None = None,
-        tenant: str | None = None,
+        tenant: str | int | None = None,
         include_retryable: bool = False,
         resume: bool = False,
         actor: str = "library",
@@ -57,6 +58,10 @@ class RecoverMixin(ReportsWrongTypes):
         from redrive.ledger.queries.criteria import DeadLetterFilter
         from redrive.recovery.preview import Selection
 
+        tenant = None if tenant is None else tenant_name(tenant)
+        for name, value in {"handler": handler, "destination": destination, "tenant": tenant}.items():
+            if value is not None:
+                require_type(value, str, name)
         if destination:
             destination = self.operations.naming.destination_key(
                 destination, tenant=tenant, handler=handler, actor=actor
