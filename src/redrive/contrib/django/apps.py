@@ -72,6 +72,8 @@ def _check_ledger_version(databases: Collection[str] | None = None, **_: object)
         pending = opening.pending_migrations(app.url).todo
     except RedriveError:  # the ledger does not exist yet, or migrate will report the problem
         return []
+    if not pending or pending[0].version == 1:  # a SQLite file can exist before its ledger does
+        return []
     message = f"redrive's ledger has {len(pending)} unapplied migration(s)."
     hint = "Run 'manage.py migrate', even if it lists no migrations of its own."
-    return [checks.Warning(message, hint=hint, id="redrive.W002")] if pending else []
+    return [checks.Warning(message, hint=hint, id="redrive.W002")]
