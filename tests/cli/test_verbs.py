@@ -102,7 +102,7 @@ def test_replay_is_paused_resumed_and_cancelled_by_id(app: Redrive) -> None:
     fail(app, "dead", "dead")
     replay = act("recover --handler mail --yes")["replay"]["id"]
     assert refusal(f"cancel {replay}")["param"] == "yes"
-    for line, state in (("pause", "halted"), ("resume", "releasing"), ("cancel --yes", "ended")):
+    for line, state in (("pause --yes", "halted"), ("resume", "releasing"), ("cancel --yes", "ended")):
         act(f"{line} {replay}")
         assert app.plans.show(replay).state == state
 

@@ -119,6 +119,7 @@ OPTIONS_WITH_VALUE: Final = frozenset(
 """Options that take a value and may precede the command name."""
 
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt")]
+UnusedYes = Annotated[bool, typer.Option("--yes", "-y", help="Has no effect, because this command never prompts")]
 Reason = Annotated[str, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
 WhyNot = Annotated[str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
 """An optional ``--reason``, for commands that change state but do not require one."""

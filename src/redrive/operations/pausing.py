@@ -299,10 +299,11 @@ def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
 
 
 def _already_ended_error(delivery_id: str, row: StateRow) -> Conflict:
+    next_step = f"; to send it again, run: redrive recover {delivery_id}" if row.disposition == Disposition.DEAD else ""
     return Conflict(
         f"delivery {delivery_id} has already ended as {Disposition(row.disposition).label}",
         param="id",
-        hint="nothing was changed",
+        hint=f"nothing was changed{next_step}",
     )
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
@@ -197,6 +197,7 @@ def correct(
         ),
     ] = False,
     dry_run: DryRun = False,
+    yes: UnusedYes = False,
 ) -> int | None:
     """Resubmit a dead letter with a corrected payload.
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.command import Reason, UnusedYes, WhyNot, Yes, check_reason, command
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.explain import pause_text
 from redrive.cli.gates import (
@@ -75,6 +75,7 @@ def pause(
             "--wait", help="With a delivery ID, how long to wait for its running attempt (default: 0s)", metavar="TIME"
         ),
     ] = None,
+    yes: UnusedYes = False,
 ) -> int | None:
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 

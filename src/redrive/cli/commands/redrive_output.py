@@ -78,7 +78,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive cancel ID --reason ...",
-    ExclusionReason.NOT_DELIVERED: "have not been delivered",
+    ExclusionReason.NOT_DELIVERED: "have not been delivered: if they failed, use redrive recover ID --reason ...",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
     ExclusionReason.ALREADY_RECEIVED: (

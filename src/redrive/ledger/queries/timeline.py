@@ -90,7 +90,7 @@ def not_found_error(text_id: str) -> NotFound:
     return NotFound(
         f"no delivery {text_id.strip()} on this ledger",
         param="id",
-        hint="check the ledger and environment; to see deliveries, run: redrive delivery list",
+        hint="check the ledger, environment and tenant; to see deliveries, run: redrive delivery list",
     )
 
 
