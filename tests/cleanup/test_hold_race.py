@@ -73,7 +73,7 @@ def place_holds(shop: Shop, kinds: dict[str, str], table: str, stop: threading.E
         if position in (last, None):
             continue
         note = position - rng.randrange(1, 2 * BATCH, 2)
-        if note in attempted:
+        if note < 1 or note in attempted:  # negative IDs belong to new descendants
             continue
         last, kind = position, list(kinds)[len(held) % len(kinds)]
         attempted.add(note)
