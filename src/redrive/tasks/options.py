@@ -17,7 +17,7 @@ class EnqueueOptions(TypedDict, total=False):
     """The options of ``Redrive.enqueue`` that apply to a task."""
 
     key: Key | Unique
-    tenant: str | int
+    tenant: str
     scope: str | None
     destination: str
     delay: float | timedelta | str | None
