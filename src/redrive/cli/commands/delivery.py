@@ -329,7 +329,9 @@ def cancel_selection(
     if session.out.is_table and isinstance(selection, DeliveryFilter):
         warn_of_pending_replays(session, selection)
         if not preview.count:
-            session.out.note("no unfinished delivery matches; for dead letters, use redrive cancel --dead")
+            session.out.note(
+                "no unfinished delivery matches; the top-level cancel command selects dead letters with --dead"
+            )
     apply = partial(bulk.cancel, selection, actor=session.actor, seen=preview)
     return confirm_and_apply(session, preview, apply, reason, yes=yes)
 
