@@ -262,7 +262,7 @@ class ScopeWording:
         self._tx, self._now, self._names = tx, now, names
 
     def paused(self, view: GateView) -> Wording:
-        until, summary = view.paused_until_at, f"{self._names.gate(view.gate)} is paused"
+        until, summary = view.paused_until_at, f"{self._names.distinct_gate(view.gate)} is paused"
         end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
         for since, _, actor, reason, stops_age in self._tx.rows(sql("why_pause"), (int(view.gate.kind), view.name)):
             summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
