@@ -59,9 +59,11 @@ bench-report: ## Write the saved benchmark results into the manual and the READM
 	@tools/setup
 	@$(PY) -m benchmarks --report
 
-pictures: ## Regenerate the console screenshots and charts in docs/pictures
+pictures: ## Regenerate the screenshots and charts in docs/pictures
 	@tools/setup
 	@$(PY) -m tests.docs.console_pictures
+	@PORTAL_SCREENSHOTS=build/portal $(PY) -m pytest -q tests/portal/test_browser.py -k blocking_event
+	@cp build/portal/endpoint-blocked-1280.png docs/pictures/portal-endpoint.png
 	@$(PY) tools/simulation_pictures.py
 
 clean: ## Delete virtual environments, build output and caches
