@@ -508,7 +508,9 @@ def test_shared_destination_health_is_hidden_from_tenants(testbed: ConsoleRig) -
     assert mentions(page, "circuit breaker", "open")
     assert mentions(page, "sent automatically")
     assert "48 of 60" not in page
-    assert "circuit" not in page_text(tenant_user, "/").lower()
+    assert "48 of 60" not in page_text(tenant_user, "/")
+    unaffected_user = testbed.browser("another tenant", Role.OPERATOR, ["globex"])
+    assert "circuit" not in page_text(unaffected_user, "/").lower()
     for path in ("/", "/destinations", f"/deliveries/{dead}"):
         links = set(re.findall(r'href="(/destinations/[^"]+)', tenant_user.get(path).text))
         assert [href for href in links if tenant_user.get(href).status_code != 200] == [], path

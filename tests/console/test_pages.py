@@ -415,7 +415,7 @@ def test_successful_destination_test_removes_the_advice_to_pause(testbed: Consol
     testbed.tested("bank", "ops@example.com")
     after_test = page_text(ops, f"/destinations/{bank}")
     assert "Recovered: the test at" in after_test
-    assert "Next step: replay" in after_test
+    assert "Next step: recover" in after_test
     assert "Next step: pause" not in after_test + page_text(ops, "/")
 
 

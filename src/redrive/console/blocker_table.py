@@ -87,7 +87,7 @@ def _subject(visit: UserContext, blocker: WorkBlocker) -> str:
 def _link(visit: UserContext, blocker: WorkBlocker) -> tuple[str, str] | None:
     if blocker.code is BlockerCode.HANGING and blocker.scope == "handler" and visit.actor.is_unrestricted:
         return "View the live stack", f"/handlers/{blocker.name}"
-    if blocker.scope == "destination":
+    if blocker.scope == "destination" and (blocker.tenant is not None or visit.actor.is_unrestricted):
         return f"View {visit.destination_label(blocker.name)}", f"/destinations/{blocker.name}"
     if blocker.delivery is None:
         return None
