@@ -61,6 +61,8 @@ def _earliest(candidates: Iterable[DutyDue | None]) -> DutyDue | None:
 
 
 def _turns_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
+    if not tx.rows(sql("order_any"))[0][0]:
+        return None
     awaiting = tx.rows(sql("order_awaiting_turn"), (_MAX_KEYS,))[0][0]
     return DutyDue(now, awaiting) if awaiting else _at(turns.next_due_at(tx, now))
 

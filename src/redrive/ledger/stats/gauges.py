@@ -13,7 +13,7 @@ from redrive.domain.schedule import MAX_WAIT
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.fleet import DueView
@@ -78,8 +78,7 @@ class Gauges(NamedTuple):
 
 def read(tx: Tx, estimate: int) -> Gauges:
     """Read the gauges. Takes a few milliseconds with a small backlog, regardless of the amount of finished work."""
-    due = fleet.count_due(tx, estimate, recurring=False)
-    now = due.now_at
+    now = ledger_now(tx, estimate)
     prefer_index_scans(tx, sort=False)
     cap = COUNT_CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
@@ -94,7 +93,6 @@ def read(tx: Tx, estimate: int) -> Gauges:
         now_at=now,
         environment=environment,
         schema_version=schema,
-        due=due,
         live=tx.rows(sql("metrics_live"), (cap,))[0][0],
         held=tx.rows(sql("metrics_held"), (cap,))[0][0],
         dead_letters=dead_letters,
@@ -111,6 +109,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         decisions=_enqueue_decisions(tx),
         deaths=tx.rows(sql("metrics_deaths"))[0][0],
         stuck_handlers=tuple(stuck.by_handler(tx, now).items()),
+        due=fleet.count_due(tx, estimate, recurring=False),  # last, because it changes the planner's settings
     )
 
 
