@@ -58,6 +58,7 @@ def start_first(harness, app, handlers=("job", "job")):
 @pytest.mark.parametrize("ending", ["success", "result", "failure"])
 @pytest.mark.parametrize("options", ["sequence", "lock", "lock+sequence"])
 @pytest.mark.full_except("sequence-success", "lock-result")
+@pytest.mark.alone
 def test_step_takes_two_round_trips(database, options, ending):
     with Proxy.start(database) as proxy, Redrive(proxy.url_of(database)) as app:
         app.init()
