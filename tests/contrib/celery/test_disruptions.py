@@ -71,10 +71,19 @@ def kill_during_warm_shutdown(billing: BillingDeployment) -> None:
     kill_group(billing.worker)
 
 
+def start_held_tasks(billing: BillingDeployment, label: str) -> None:
+    """Start both tasks, and wait until the early acknowledgement shows that the worker's main process knows it.
+
+    At shutdown, prefork forgets a task whose start it has not noticed, and hangs if the result does not fit in a pipe.
+    """
+    for task in ("late", "early"):
+        billing.send(task, label, held_runs=1)
+    eventually_equal(lambda: billing.broker.depth(TASK_QUEUE), 1)
+
+
 def shut_down_warm(billing: BillingDeployment) -> None:
     """Stop a worker whose running tasks fail during the shutdown."""
-    for task in TASKS:
-        billing.send(task, "warm", held_runs=1)
+    start_held_tasks(billing, "warm")
     billing.signal_worker(signal.SIGTERM)
     billing.release()
     assert billing.worker.wait(TIMEOUT_S) == 0
@@ -82,8 +91,7 @@ def shut_down_warm(billing: BillingDeployment) -> None:
 
 def shut_down_cold(billing: BillingDeployment) -> None:
     """Stop a worker that cancels its running tasks."""
-    for task in TASKS:
-        billing.send(task, "cold", held_runs=1)
+    start_held_tasks(billing, "cold")
     billing.signal_worker(signal.SIGQUIT)
     if billing.pool == "threads":  # Celery cannot cancel a thread, and waits for it
         billing.release()
