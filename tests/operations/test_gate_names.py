@@ -165,7 +165,9 @@ def test_pause_prints_a_working_undo_command() -> None:
     ):
         hint = ok("pause", *arguments, *REASON).err
         undo = hint.partition("Undo with: ")[2].strip()
-        assert undo == ok("status").out.splitlines()[0].partition("end it with: ")[2]
-        assert paused()
-        ok(*shlex.split(undo)[1:])
-        assert paused() == [], arguments
+        undo_from_status = ok("status").out.splitlines()[0].rpartition(": ")[2]
+        for command in (undo, undo_from_status):
+            ok("pause", *arguments, *REASON, "--replace")
+            assert paused()
+            ok(*shlex.split(command)[1:])
+            assert paused() == [], command

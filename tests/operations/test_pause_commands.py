@@ -271,7 +271,7 @@ def test_held_delivery_is_not_run_until_it_is_released(folder: Path) -> None:
     assert run("delivery", "hold", suspect, "--reason", "again").code == 6
     assert run("delivery", "release", valid, "--reason", "x").code == 6
     undo = held.err.partition("undo with: redrive ")[2].split()
-    assert undo[:3] == ["delivery", "release", suspect]
+    assert undo[:2] == ["resume", suspect]
     ok(*undo)
     with worker(folder):
         until(lambda: is_delivered(suspect))
