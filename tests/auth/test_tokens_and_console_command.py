@@ -38,8 +38,9 @@ def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
         (link,) = re.findall(r"http://127\.0\.0\.1:\d+/sign-in/\S+", wait_for_stderr_line(process, "console: "))
         with urllib.request.urlopen(link, timeout=10) as response:
             assert b"You are signed in" in response.read()
-        with pytest.raises(urllib.error.HTTPError, match="401"):
+        with pytest.raises(urllib.error.HTTPError, match="401") as refused:
             urllib.request.urlopen(link, timeout=10)
+        refused.value.close()
     finally:
         process.send_signal(signal.SIGTERM)
     result = wait_for_exit(process)

@@ -56,8 +56,9 @@ def test_metrics_are_served_until_sigterm(used_ledger_dir: Path) -> None:
     with urllib.request.urlopen(address[0], timeout=20) as response:
         assert response.headers["content-type"].startswith("text/plain; version=0.0.4")
         assert read(response.read().decode())("redrive_attempts_total") == 3
-    with pytest.raises(urllib.error.HTTPError, match="404"):
+    with pytest.raises(urllib.error.HTTPError, match="404") as missing:
         urllib.request.urlopen(address[0].removesuffix("metrics"), timeout=20)
+    missing.value.close()
     server.send_signal(signal.SIGTERM)
     assert wait_for_exit(server).code == 0
 
