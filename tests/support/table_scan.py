@@ -44,7 +44,7 @@ def _decodings(data, depth=2):
         yield from _decodings(bytes.fromhex(digits.decode()), depth - 1)
     for digits in re.findall(rb"[\w+/-]{8,}", data):
         with contextlib.suppress(ValueError):
-            yield from _decodings(base64.urlsafe_b64decode(digits + b"=="), depth - 1)
+            yield from _decodings(base64.b64decode(digits.translate(bytes.maketrans(b"-_", b"+/")) + b"=="), depth - 1)
 
 
 def matches_in(value, pattern):
