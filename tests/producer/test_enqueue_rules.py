@@ -370,7 +370,7 @@ def test_payload_one_byte_over_the_size_limit_is_rejected(tmp_path: Path) -> Non
 
 @pytest.mark.promise("bad-names")
 @pytest.mark.parametrize("field", ["tenant", "scope", "destination"])
-@pytest.mark.parametrize("value", ["a\x00", " a", "a\n", "\ud800", "x" * 300, 7])
+@pytest.mark.parametrize("value", ["a\x00", " a", "a\n", "\ud800", "x" * 300, 7.5])
 def test_enqueue_rejects_invalid_names_and_reports_the_field(tmp_path: Path, field: str, value: Any) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", key=1, **{field: value})
