@@ -87,7 +87,7 @@ class JobSpec:
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
-        if not isinstance(self.tenant, str):
+        if type(self.tenant) is not str and self.tenant is not DEFAULT_TENANT:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
