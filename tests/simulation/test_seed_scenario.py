@@ -252,6 +252,26 @@ def test_handler_can_suspend_its_whole_destination_for_a_delay_after_which_the_r
     assert min(gaps(first_claim_times)) > 0
 
 
+@pytest.mark.full_except("postgres-4-after")
+@pytest.mark.parametrize("offset_s", [-0.02, 0.02], ids=["before", "after"])
+def test_job_due_near_the_end_of_another_destinations_block_starts_on_time(fleet, offset_s):
+    fleet.refuse = {0: Retry(after=15, block=True)}
+    fleet.enqueue(3)
+    app, due_times = fleet.apps[0], {}
+
+    async def enqueue_delayed_job():
+        await asyncio.sleep(2)
+        gate = await app.ledger.read(lambda tx: gates.find(tx, app.ledger.estimate(), DEPENDENCY))
+        due_at = gate.blocked_until_at + offset_s * SECOND
+        job = app.enqueue("partition", 3, key="other", delay=(due_at - fleet.loop.now_us()) / SECOND)
+        due_times[job.delivery_id] = due_at
+
+    fleet.work(enqueue_delayed_job)
+    [(delivery_id, due_at)] = due_times.items()
+    [[attempt]] = fleet.history([delivery_id])
+    assert attempt.started_at == pytest.approx(due_at, abs=10_000)
+
+
 @pytest.mark.full
 def test_same_seed_gives_the_same_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What fails here fails again."""

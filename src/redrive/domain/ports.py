@@ -150,6 +150,8 @@ class ClaimResult(NamedTuple):
     """Whether all throttled deliveries are parked. ``next_due`` then omits them until they may be able to start."""
     limited: frozenset[int] = frozenset()
     """Sequence numbers of the leases whose end may free a concurrency permit for parked deliveries."""
+    unpark_at: int | None = None
+    """The earliest time at which a limit may allow parked deliveries to start."""
 
     @property
     def needs_recheck(self) -> bool:

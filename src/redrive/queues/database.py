@@ -177,8 +177,13 @@ class DatabaseMechanism:
         due_at = await self._next_due(routes)
         if due_at is None:
             return math.inf
-        is_stuck = empty_claim_at is not None and due_at <= empty_claim_at
-        return max(self._at(due_at), earliest) if is_stuck else self._at(due_at)
+        if empty_claim_at is not None and due_at <= empty_claim_at:
+            return max(self._at(due_at), earliest)
+        if self._jitter_s and due_at == last_claim.unpark_at:
+            # The jitter at the end of a block must not delay other deliveries.
+            other_due_at = await self._ledger.next_due(routes, due_at)
+            return min(self._at(due_at) + self._jitter_s, math.inf if other_due_at is None else self._at(other_due_at))
+        return self._at(due_at)
 
     def _at(self, ledger_time: int) -> float:
         """Convert ledger time to event loop time."""

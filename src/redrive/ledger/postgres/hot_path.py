@@ -168,6 +168,7 @@ class HotPath:
                 overtaken=rotation.is_overtaken(info, leases) and self._notifier.listening,
                 parked=info["parked"],
                 limited=frozenset(info["limited"]),
+                unpark_at=info.get("unpark_at"),
             )
             has_backlog = not info["complete"] and (info["more"] or len(leases) == sum(wants))
             if has_backlog or claimed.needs_recheck:

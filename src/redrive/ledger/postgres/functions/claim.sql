@@ -187,7 +187,7 @@ BEGIN
     'at', c.tenant_cursors, 'flows', c.flow_cursors, 'low_flows', c.low_flows, 'low_ats', c.low_ats,
     'probes', probes, 'solo', solo_due, 'more', c.cut AND c.room > 0, 'full', full_up,
     'closed', c.closed OR throttled, 'parked', c.closed AND NOT throttled, 'limited', permit_seqs,
-    'waited', c.waited_us, 'now', now_us,
+    'unpark_at', parking.opens_at, 'waited', c.waited_us, 'now', now_us,
     'complete', complete, 'dead_entries', dead, 'rival', rival,
     'look_at', least(nullif(c.open_at, 9223372036854775807),   -- a pause without an end
                      refill_at, CASE WHEN c.room > 0 AND NOT solo THEN wake_at END));
