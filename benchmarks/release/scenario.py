@@ -12,6 +12,7 @@ import os
 import select
 import subprocess
 import sys
+import tomllib
 from functools import partial
 from pathlib import Path
 from zipfile import ZipFile
@@ -19,7 +20,8 @@ from zipfile import ZipFile
 from benchmarks.scenario import DATABASES, ROOT, Context, Figures, Row, RunFailed, Scenario
 from benchmarks.support.worker_command import TIMEOUT_S, environment
 
-RELEASE, RELEASE_COMMIT = "0.6.0", "4315c5d64f24b36932e43e307f62411a5eb89cd7"
+LAST_RELEASE = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"][-1]
+RELEASE, RELEASE_COMMIT = LAST_RELEASE["version"], LAST_RELEASE["commit"]
 JOBS = 3_000
 TITLES = {
     "drain": "no-op jobs",
