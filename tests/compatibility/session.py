@@ -137,4 +137,5 @@ def exec_command(words: list[str], output_path: Path, source: str | None) -> Non
 
 if __name__ == "__main__":
     os.setsid()  # so that whoever started this can end all of it
+    socket.gethostname = lambda: "shop-host"  # keeps the real name out of recorded ledgers
     json.dump(play(sys.stdin.read().splitlines()), sys.stdout)

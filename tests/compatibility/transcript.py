@@ -30,7 +30,7 @@ VARIES: Final = "..."
 PROSE_FIELDS: Final = frozenset({"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"})
 """Sentences may be put better; the fields beside them say the same to programs."""
 SOMETIMES_PROSE: Final = frozenset(
-    {"did", "what", "whose", "why", "value", "destinations", "notes", "problem"}
+    {"did", "what", "whose", "why", "value", "destinations", "notes", "problem", "remedy"}
     | {"title", "evidence", "change", "effect", "next_step", "over_limit", "cause", "changes", "warning"}
 )
 """These fields hold either a code, which is compared, or a phrase, which is not."""
