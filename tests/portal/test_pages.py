@@ -61,6 +61,17 @@ def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
     assert (visitor.post(f"{path}/remove").url.path, shop.acme.list()) == (f"{MOUNT}/", [])
 
 
+def test_delayed_event_offers_resend_only_once_it_is_due(shop, visitor):
+    endpoint = shop.acme.create(shop.hooks.url("/a"))
+    (delivery_id,) = shop.publish(delay="10m").deliveries
+    path = f"/deliveries/{delivery_id}"
+    assert f"{path}/resend" not in visitor.get(path).text
+    assert [delivery.is_delayed for delivery in shop.acme.deliveries(endpoint).items] == [True]
+    shop.clock.advance("11m")
+    assert f"{path}/resend" in visitor.get(path).text
+    assert not errors(visitor.post(f"{path}/resend"))
+
+
 def test_get_requests_change_nothing_and_never_show_a_secret(shop, visitor):
     endpoint = shop.acme.create(shop.hooks.url("/a").replace("//", "//ada:planted@"), headers={"X-Key": "planted"})
     (delivery,) = shop.publish().deliveries

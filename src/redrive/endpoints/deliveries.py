@@ -105,7 +105,7 @@ class EndpointDeliveries(TenantService):
             if event_id is not None:
                 among = find_candidates(tx, self.tenant, endpoint_id, identity.key_text(event_id).strip())
             page = search.search_deliveries(tx, filters, before, limit, among=among)
-            return EndpointDeliveryPage(delivery_records(tx, page.items), page.next)
+            return EndpointDeliveryPage(delivery_records(tx, self._ledger.estimate(), page.items), page.next)
 
         return self._read(actor, query)
 
@@ -122,7 +122,12 @@ class EndpointDeliveries(TenantService):
     @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
     def delivery(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
         """Return one delivery."""
-        return self._read(actor, lambda tx: delivery_records(tx, [find_delivery(tx, self.tenant, delivery_id)[1]]))[0]
+
+        def query(tx: Tx) -> EndpointDelivery:
+            _, view, _ = find_delivery(tx, self.tenant, delivery_id)
+            return delivery_records(tx, self._ledger.estimate(), [view])[0]
+
+        return self._read(actor, query)
 
     @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
@@ -185,7 +190,7 @@ class EndpointDeliveries(TenantService):
             if result.decided is not AcceptResult.CREATED:
                 raise RateLimited("too many deliveries are waiting; try again later")
             redelivery.allow_attempt_now(tx, now, locked)
-            (delivery,) = delivery_records(tx, [timeline.load_delivery(tx, result.deliveries[0].seq)])
+            (delivery,) = delivery_records(tx, now, [timeline.load_delivery(tx, result.deliveries[0].seq)])
             details = json.dumps({"delivery": delivery.id, "event_type": entry.name})
             append_audit(tx, now, actor, "endpoint.example", locked.id, None, None, details)
             return delivery
@@ -210,7 +215,7 @@ class EndpointDeliveries(TenantService):
             seq, _, stored = find_delivery(tx, self.tenant, delivery_id)
             spend_quota(tx, now, self.tenant, "resends", self._template(tx).resend_limit)
             locked = find_endpoint(tx, self.tenant, stored.id, lock=True)
-            return delivery_records(tx, [redelivery.resend(tx, now, seq, locked, actor)])[0]
+            return delivery_records(tx, now, [redelivery.resend(tx, now, seq, locked, actor)])[0]
 
         return self._write(actor, write)
 

@@ -100,9 +100,13 @@ class EndpointDelivery(Record):
     created_at: int
     blocked_by: str | None = None
     """ID of the failed delivery that must be sent before this pending one."""
+    is_delayed: bool = False
+    """Whether the event was published for a time that has not come yet. It cannot be resent until then."""
 
     @classmethod
-    def of(cls, view: DeliveryView, blocked_until: int = 0, blocked_by: str | None = None) -> EndpointDelivery:
+    def of(
+        cls, view: DeliveryView, blocked_until: int = 0, blocked_by: str | None = None, *, is_delayed: bool = False
+    ) -> EndpointDelivery:
         """Build the record from the ledger's. The endpoint gets no request before ``blocked_until``."""
         status = _STATUS_BY_STATE[view.disposition]
         has_failed = status == "failed" or (status != "succeeded" and view.last_category not in _NOT_ERRORS)
@@ -119,6 +123,7 @@ class EndpointDelivery(Record):
             next_attempt_at=max(view.available_at, blocked_until) if is_scheduled else None,
             created_at=view.first_queued_at,
             blocked_by=blocked_by,
+            is_delayed=is_delayed,
         )
 
 

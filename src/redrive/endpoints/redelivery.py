@@ -157,7 +157,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
     elif dead_letter is not None:
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
-    elif view.disposition == Disposition.WAITING.label and view.first_due_at > max(now, view.first_queued_at):
+    elif view.is_delayed(now):
         raise Conflict("the event is scheduled for a later time, and cannot be sent early", param="delivery")
     elif view.disposition == Disposition.WAITING.label and view.hold is None:
         reschedule(tx, now, {seq: min(now, view.available_at)}, actor=actor, reason=_RESENT)

@@ -189,11 +189,14 @@ def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> t
     raise NotFound("there is no such delivery", param="delivery", hint="it may be too old, or its endpoint was removed")
 
 
-def delivery_records(tx: Tx, views: Sequence[DeliveryView]) -> tuple[EndpointDelivery, ...]:
+def delivery_records(tx: Tx, now: int, views: Sequence[DeliveryView]) -> tuple[EndpointDelivery, ...]:
     """Return one endpoint's deliveries as the customer sees them, with any wait that its responses have caused."""
     rows = tx.rows(sql("endpoint_blocked_until"), (views[0].destination,)) if views else []
     blockers = _find_failed_heads(tx, views)
-    return tuple(EndpointDelivery.of(view, rows[0][0] if rows else 0, blockers.get(view.id)) for view in views)
+    return tuple(
+        EndpointDelivery.of(view, rows[0][0] if rows else 0, blockers.get(view.id), is_delayed=view.is_delayed(now))
+        for view in views
+    )
 
 
 def _find_failed_heads(tx: Tx, views: Sequence[DeliveryView]) -> dict[str, str]:

@@ -101,6 +101,10 @@ class DeliveryView(Record):
         """Whether ``max_attempts`` and ``deadline_at`` apply. False for an imported message until it is replayed."""
         return not (self.disposition == "dead" and not self.attempt and self.last_category in IMPORT_CATEGORIES)
 
+    def is_delayed(self, now: int) -> bool:
+        """Return whether the delivery still waits for its ``delay`` or ``at``, at a time in microseconds UTC."""
+        return self.disposition == "waiting" and self.first_due_at > max(now, self.first_queued_at)
+
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``show`` statement."""
