@@ -172,3 +172,9 @@ def test_resume_lifts_a_429_block_after_confirmation(app: Redrive) -> None:
 @pytest.mark.parametrize("name", ["worker", "up"])
 def test_concurrency_is_an_alias_of_slots(name: str) -> None:
     assert COMMANDS[f"redrive {name}"].make_context(name, ["--concurrency", "3"]).params["slots"] == "3"
+
+
+@pytest.mark.parametrize("command", ["recover", "resend", "resend --backfill", "cancel"])
+def test_event_type_pattern_is_refused_instead_of_matching_nothing(app: Redrive, crm: str, command: str) -> None:
+    error = refusal(f"{command} --destination {crm} --event-type 'order.*' --yes")
+    assert (error["code"], error["param"]) == ("invalid_input", "event_type")

@@ -70,6 +70,12 @@ class _KeywordFilters:
     """The delivery's sequence. Without ``tenant`` and ``destination``, it matches every sequence of that name."""
 
     def __post_init__(self) -> None:
+        if isinstance(event_type := getattr(self, "event_type", None), str) and "*" in event_type:
+            raise InvalidInput(
+                "this filter takes one event type, not a pattern",
+                param="event_type",
+                hint="name a type such as order.paid, or omit the filter to select every type",
+            )
         for name, key in (("lock", self.lock), ("sequence", self.sequence)):
             if not isinstance(key, str | None):
                 object.__setattr__(self, name, key_name(key, name))
