@@ -111,7 +111,7 @@ def explain_failures(report: FailureReport, view: StatusView) -> str:
 def failure_state(group: FailureGroup) -> str:
     """Format a failure group's state: ``failing, paused, new version 1.4``."""
     version = group.new_version and f"new version {group.new_version}"
-    return ", ".join(filter(None, (group.state, "paused" * group.paused, version)))
+    return ", ".join(filter(None, (group.state.label, "paused" * group.paused, version)))
 
 
 def failure_backlog(group: FailureGroup) -> str:

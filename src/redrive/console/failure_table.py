@@ -22,7 +22,7 @@ _MAX_REASON: Final = 200
 _BADGES: Final = {
     FailureState.FAILING: Badge("dead", "bad", "failing"),
     FailureState.STUCK: Badge("halt", "bad", "stuck"),
-    FailureState.RECOVERED: Badge("ok", "ok", "recovered"),
+    FailureState.RECOVERED: Badge("ok", "ok", FailureState.RECOVERED.label),
     FailureState.INACTIVE: Badge("off", "off", "inactive"),
     FailureState.RETRYING: Badge("retry", "off", "retrying"),
 }

@@ -43,6 +43,11 @@ class FailureState(enum.StrEnum):
         """Whether the failure is still happening, and needs attention."""
         return self in (FailureState.FAILING, FailureState.STUCK)
 
+    @property
+    def label(self) -> str:
+        """The state in tables and pages, where ``recovered`` would suggest that the backlog has been sent."""
+        return "ready to recover" if self is FailureState.RECOVERED else self.value
+
 
 class FailureTrend(enum.StrEnum):
     """The number of newly failed deliveries in the last ten minutes, compared with the ten minutes before."""
