@@ -1,14 +1,17 @@
-"""No parameter of a public call turns a value of the wrong type into an internal AttributeError."""
+"""No parameter of a public call turns a value of the wrong type into an internal AttributeError or a driver's error."""
 
 import asyncio
 import contextlib
 import dataclasses
 import enum
 import inspect
+import sqlite3
 import traceback
 from collections.abc import Iterator
 
 import pytest
+from tests.support.console_rig import console_rig
+from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.world import world as open_world
 from tests.tenancy.cases import cases, find
 
@@ -19,13 +22,14 @@ from redrive.client import Client
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.errors import LedgerError
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.portal import Portal
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 
-WRONG_VALUES = (None, 1.5, "text", {"name": 1.5}, [1.5])
+WRONG_VALUES = (None, 1.5, "text", b"text", {"name": 1.5}, [1.5])
 SECRET = "whsec_" + "A" * 32
 INTERNAL = {"accept", "correction", "publish_system_event"}
 
@@ -83,6 +87,9 @@ def attribute_errors(function, valid):
                 except AttributeError as error:
                     frame = traceback.extract_tb(error.__traceback__)[-1]
                     errors.add(f"{function.__qualname__}({name}): .{error.name} in {frame.name}")
+                except LedgerError as error:
+                    if isinstance(error.__cause__, sqlite3.ProgrammingError):
+                        errors.add(f"{function.__qualname__}({name}): {error.__cause__}")
     return sorted(errors)
 
 
@@ -234,3 +241,40 @@ def test_integer_tenant_of_a_job_means_its_decimal_text(app):
     assert [app.operations.show(job.delivery_id).tenant for job in jobs] == ["7"] * 3
     assert not app.enqueue("mail", key=1, tenant="7").created
     assert app.batch([task.spec()], tenant=7).tenant == "7"
+
+
+@pytest.fixture(params=LEDGERS)
+def rig(request, tmp_path):
+    with console_rig(ledger_location(request, tmp_path)) as opened:
+        yield opened
+
+
+def test_object_in_place_of_a_name_or_id_is_not_reported_as_a_database_error(rig):
+    app = rig.app
+    task = app.task(name="bill")(lambda: None)
+    for wrong in (task, object()):
+        for mistake, name in [
+            (lambda value: app.dead_letters.list(handler=value), "handler"),
+            (lambda value: app.destinations.list(tenant=value), "tenant"),
+            (lambda value: app.operations.search(DeliveryFilter(scope=value)), "scope"),
+            (app.operations.show, "delivery_id"),
+            (lambda value: task.job(value).result(0), "delivery_id"),
+        ]:
+            with pytest.raises(InvalidInput) as caught:
+                mistake(wrong)
+            assert caught.value.param == name
+
+
+def test_integer_tenant_selects_the_same_work_in_operations_and_filters(rig):
+    app = rig.app
+
+    @app.task(name="bill")
+    def bill():
+        raise redrive.Permanent("policy")
+
+    job, _ = (bill.using(tenant=tenant).enqueue() for tenant in (7, 8))
+    app.run(burst=True)
+    assert [letter.delivery for letter in app.dead_letters.list(tenant=7)] == [job.id]
+    assert [view.id for view in app.operations.search(DeliveryFilter(tenant=7)).items] == [job.id]
+    assert [group.dead for group in app.failures.list(tenant=7).groups] == [1]
+    assert Resend(tenant=7) == Resend(tenant="7")

@@ -24,6 +24,7 @@ from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
 
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
+from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
 from redrive.process.argument_types import reports_wrong_types
 
@@ -110,16 +111,24 @@ def operation(
     *,
     customers: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
-    """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument."""
+    """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
+
+    An integer ``tenant`` is passed on as its decimal text.
+    """
     declaration = Operation(role, action, partition, endpoint, customers)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
-        position = list(inspect.signature(method).parameters).index("actor")
+        names = list(inspect.signature(method).parameters)
+        position = names.index("actor")
+        tenant_position = names.index("tenant") if "tenant" in names else None
 
         @functools.wraps(method)
-        def authorized(*args: P.args, **kwargs: P.kwargs) -> R:
-            actor: Any = args[position] if position < len(args) else kwargs.get("actor")
-            declaration.authorize(actor)
+        def authorized(*args: Any, **kwargs: Any) -> R:
+            declaration.authorize(args[position] if position < len(args) else kwargs.get("actor"))
+            if "tenant" in kwargs:
+                kwargs["tenant"] = tenant_name(kwargs["tenant"])
+            elif tenant_position is not None and tenant_position < len(args):
+                args = (*args[:tenant_position], tenant_name(args[tenant_position]), *args[tenant_position + 1 :])
             return method(*args, **kwargs)
 
         vars(authorized)["operation"] = declaration

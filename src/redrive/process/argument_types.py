@@ -1,7 +1,8 @@
 """Errors for arguments of the wrong type.
 
-Arguments are compared with their annotations only after a call has raised ``AttributeError`` or ``TypeError``. A call
-that works therefore pays for no check, and keeps working even if its arguments differ from their annotations.
+Arguments are compared with their annotations only after a call has raised ``AttributeError`` or ``TypeError``, or a
+database driver has rejected a statement. A call that works therefore pays for no check, and keeps working even if its
+arguments differ from their annotations.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import inspect
+import re
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from types import FunctionType, GeneratorType, UnionType
@@ -19,6 +21,8 @@ from redrive.errors import InvalidInput
 F = TypeVar("F", bound=Callable[..., Any])
 C = TypeVar("C", bound=type)
 _SYMPTOMS: Final = (AttributeError, TypeError)
+_TEXT: Final = re.compile(r"(str|Sequence\[str\]|tuple\[str, \.\.\.\])( \| \w+)*")
+"""Annotations of names and IDs. An error that another type causes there often does not name that type."""
 
 
 class WrongArgumentType(InvalidInput, TypeError):
@@ -31,7 +35,7 @@ def reports_wrong_types(function: F) -> F:
     def call(*args: Any, **kwargs: Any) -> Any:
         try:
             result = function(*args, **kwargs)
-        except _SYMPTOMS as error:
+        except Exception as error:
             _blame_argument(function, args, kwargs, error)
             raise
         return iterate(result, args, kwargs) if type(result) is GeneratorType else result
@@ -39,14 +43,14 @@ def reports_wrong_types(function: F) -> F:
     def iterate(items: Generator[Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Generator[Any]:
         try:
             yield from items
-        except _SYMPTOMS as error:
+        except Exception as error:
             _blame_argument(function, args, kwargs, error)
             raise
 
     async def call_async(*args: Any, **kwargs: Any) -> Any:
         try:
             return await function(*args, **kwargs)
-        except _SYMPTOMS as error:
+        except Exception as error:
             _blame_argument(function, args, kwargs, error)
             raise
 
@@ -93,8 +97,8 @@ class _Mismatch(NamedTuple):
 
 
 def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], error: Exception) -> None:
-    """Raise for an argument that differs from its annotation and whose type ``error`` names. Other errors are bugs."""
-    if isinstance(error, WrongArgumentType):
+    """Raise for an argument that should be text, or whose wrong type ``error`` names. Other errors are bugs."""
+    if isinstance(error, InvalidInput) or not (isinstance(error, _SYMPTOMS) or _is_rejected_statement(error)):
         return
     try:
         bound = inspect.signature(function).bind(*args, **kwargs)
@@ -105,8 +109,14 @@ def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
         values = value if parameter.kind is parameter.VAR_POSITIONAL else (value,)
         for argument in values if parameter.kind is not parameter.VAR_KEYWORD else ():
             for mismatch in _mismatches(name, parameter.annotation, function.__module__, argument, error):
-                if f"{type(mismatch.value).__name__}'" in str(error):
+                is_not_text = mismatch.value is not None and _TEXT.fullmatch(mismatch.annotation)
+                if is_not_text or f"{type(mismatch.value).__name__}'" in str(error):
                     raise mismatch.as_error() from error
+
+
+def _is_rejected_statement(error: Exception) -> bool:
+    """Return whether an error or its cause is a driver's ``ProgrammingError`` (PEP 249), as for a bad parameter."""
+    return any(base.__name__ == "ProgrammingError" for link in (error, error.__cause__) for base in type(link).__mro__)
 
 
 def _mismatches(name: str, annotation: object, module: str, value: object, error: Exception) -> Iterator[_Mismatch]:

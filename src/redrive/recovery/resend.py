@@ -19,6 +19,7 @@ from redrive.domain.event_filter import filter_matches
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
+from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.lifecycle.eligibility import cancelled_events
@@ -78,6 +79,8 @@ class Resend:
     doubts_settled: bool = False
 
     def __post_init__(self) -> None:
+        if self.tenant is not None:
+            object.__setattr__(self, "tenant", tenant_name(self.tenant))
         refuse_empty(asdict(self))
         warn_of_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:

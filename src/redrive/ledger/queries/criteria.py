@@ -16,6 +16,7 @@ from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Dispositio
 from redrive.domain.ordering import OrderKey, key_name
 from redrive.domain.outcome import Category
 from redrive.domain.units import warn_of_unix_seconds
+from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso
 
@@ -70,6 +71,7 @@ class _KeywordFilters:
     """The delivery's sequence. Without ``tenant`` and ``destination``, it matches every sequence of that name."""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "tenant", tenant_name(getattr(self, "tenant")))  # noqa: B009 - a subclass's field
         if isinstance(event_type := getattr(self, "event_type", None), str) and "*" in event_type:
             raise InvalidInput(
                 "this filter takes one event type, not a pattern",
