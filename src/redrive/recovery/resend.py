@@ -54,7 +54,7 @@ class Resend:
         tenant: Tenant that owns the events.
         destination: Destination name or ID.
         event_type: Event type, such as ``order.paid``.
-        event_id: The event ID that the publisher supplied.
+        event_id: The event ID that the publisher supplied, or the ``evt_`` ID.
         since: Earliest time of acceptance, in microseconds UTC.
         until: Exclusive upper bound on the time of acceptance.
         backfill: Select the events that ``destination`` has not received, instead of the delivered ones.

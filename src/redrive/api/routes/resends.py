@@ -27,7 +27,9 @@ class ResendSelection(TenantFilter):
     ] = ()
     destination: Annotated[str | None, field_doc("Destination name or ID.")] = None
     event_type: Annotated[str | None, field_doc("Filter by event type.")] = None
-    event_id: Annotated[str | None, field_doc("Filter by the event ID that the publisher supplied.")] = None
+    event_id: Annotated[
+        str | None, field_doc("Filter by event ID: the one that the publisher supplied, or `evt_...`.")
+    ] = None
     since: Annotated[Past, field_doc("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
     until: Annotated[Past, field_doc("Only events accepted before this timestamp, or an age such as `2h`.")] = None
     backfill: Annotated[bool, field_doc("Select the events that `destination` has not received.")] = False

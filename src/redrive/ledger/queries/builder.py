@@ -23,6 +23,7 @@ from redrive.ledger.queries.filters import (
     Select,
     equality_clauses,
     error_clauses,
+    event_id_clauses,
     event_type_clauses,
     exists,
     failure_time,
@@ -215,8 +216,8 @@ def _plan_search(
     if (event_seq := _find_event_seq(tx, filters)) is not None:
         deliveries.append(d.event_seq == event_seq)
         access_path = access_path or "event"
-    elif filters.event_key is not None:
-        events.append(event.c.event_key == filters.event_key)
+    else:
+        events += event_id_clauses(filters)
     access_path = (
         access_path
         or _choose_key_path(tx, filters, dispositions)

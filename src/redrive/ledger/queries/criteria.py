@@ -98,7 +98,7 @@ class DeliveryFilter(_KeywordFilters):
     hold: HoldReason | None = None
     event_type: str | None = None
     event_key: str | None = None
-    """The event's idempotency key. Also set ``tenant`` for an indexed lookup."""
+    """The event's idempotency key or ``evt_`` ID. With a key, also set ``tenant`` for an indexed lookup."""
     key: str | None = None
     """The delivery's idempotency key. Also set ``handler`` and ``tenant`` for an indexed lookup."""
     category: str | None = None
@@ -147,7 +147,7 @@ class DeadLetterFilter(_KeywordFilters):
     redrive: str | None = None
     """ID of a replay (``rdr_...``) in which the delivery failed again."""
     event_key: str | None = None
-    """The event's idempotency key."""
+    """The event's idempotency key or ``evt_`` ID."""
     key: str | None = None
     """The delivery's idempotency key."""
 
@@ -201,7 +201,7 @@ PARAMETERS: Final = (
     Parameter("destination", "Destination", "Filter by destination name or ID; - selects jobs without one"),
     Parameter("handler", "Handler", "Filter by handler"),
     Parameter("event_type", "Event type", "Filter by event type"),
-    Parameter("event_id", "Event ID", "Filter by the event ID that the publisher supplied"),
+    Parameter("event_id", "Event ID", "Filter by event ID: the one that the publisher supplied, or evt_..."),
     Parameter("key", "Idempotency key", "Filter by idempotency key"),
     Parameter("lock", "Lock", "Filter by lock key"),
     Parameter("sequence", "Sequence", "Filter by sequence key"),

@@ -15,7 +15,7 @@ from redrive.ledger.queries.builder import unindexed
 from redrive.ledger.queries.filters import (
     MAX_SEQ,
     DeliveryFilter,
-    equality_clauses,
+    event_id_clauses,
     event_type_clauses,
     keys_between,
     time_range_clauses,
@@ -67,7 +67,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
-        *equality_clauses(e, filters, ("event_key",)),
+        *event_id_clauses(filters),
         *event_type_clauses(tx, e.event_type, filters),
         *time_range_clauses(e.accepted_at, filters.since, filters.until),
     )

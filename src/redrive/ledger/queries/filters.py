@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import sqlalchemy as sa
 
 from redrive.domain.effect import AMBIGUOUS_FLAGS, AMBIGUOUS_STATUSES, GATEWAY_STATUSES
+from redrive.domain.identity import from_text
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
+from redrive.errors import InvalidInput
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, LATE_SUCCESS_KINDS
 from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
@@ -49,6 +52,16 @@ def event_type_clauses(
         type_clauses = (functions.filter_matches(text, event_type, type_=sa.Boolean) for text in filters.event_types)
         clauses.append(sa.or_(sa.false(), *type_clauses))
     return clauses
+
+
+def event_id_clauses(filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
+    """Return the clause for the event ID filter, which takes the publisher's ID or the ``evt_`` ID."""
+    if (text := filters.event_key) is None:
+        return []
+    clause = schema.event.c.event_key == text
+    with suppress(InvalidInput):
+        clause |= schema.event.c.event_id == from_text("evt", str(text))
+    return [clause]
 
 
 def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.ColumnElement[bool]:

@@ -33,6 +33,7 @@ from redrive.ledger.queries.filters import (
     Select,
     equality_clauses,
     error_clauses,
+    event_id_clauses,
     event_type_clauses,
     exists,
     failure_time,
@@ -320,7 +321,7 @@ def _dead_clauses(
         d.first_queued_at, filters.accepted_since, filters.accepted_until
     )
     if filters.event_key is not None:
-        delivery_clauses.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
+        delivery_clauses.append(exists(event, event.c.event_seq == d.event_seq, *event_id_clauses(filters)))
     if delivery_clauses:
         clauses.append(exists(delivery, d.seq == dead.seq, *delivery_clauses))
     clauses += _lookup_clauses(dead, filters)
