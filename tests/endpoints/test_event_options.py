@@ -16,6 +16,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import HOUR
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.receiver import verify
 from redrive.recovery.resend import Resend
@@ -170,6 +171,51 @@ def test_sql_event_with_a_destination_reaches_no_other_destination(saas, endpoin
     assert saas.app.operations.show(delivery_id).destination == jobs.id
     assert not saas.app.publish("a", {}, event_id=1, tenant="acme", destination=jobs.id).created
     assert not saas.app.plans.preview(Resend(destination=endpoint.id, backfill=True)).copies
+
+
+def test_event_that_its_destination_does_not_subscribe_to_is_logged_and_can_be_backfilled(saas, caplog):
+    jobs = saas.acme.create(saas.hooks.url("/jobs"), event_types=["jobs.*"])
+    saas.publish("jobs.mail", destination=jobs.id)
+    saas.publish("broadcast")
+    for _ in range(2):
+        assert not saas.publish("mail", destination=jobs.id).deliveries
+    assert [record.args for record in caplog.records if record.name == "redrive.webhooks"] == [
+        ("mail", jobs.id, "acme")
+    ]
+    saas.acme.update(jobs, event_types=["jobs.*", "mail"])
+    assert saas.app.plans.preview(Resend(destination=jobs.id, backfill=True)).selected == 2
+
+
+@on_postgres
+def test_sql_warns_of_a_new_event_that_its_destination_does_not_subscribe_to(saas):
+    jobs = saas.acme.create(saas.hooks.url("/jobs"), event_types=["jobs.*"])
+    events = [("jobs.mail", jobs.id), ("broadcast", None), ("mail", jobs.id)]
+    items = [
+        {"event_type": name, "event_id": name, "payload": {}, "tenant": "acme", "destination": destination}
+        for name, destination in events
+    ]
+    notices = []
+    with psycopg.connect(saas.url, autocommit=True) as conn:
+        conn.add_notice_handler(lambda notice: notices.append((notice.severity, notice.message_primary)))
+        for _ in range(2):
+            conn.execute("SELECT * FROM redrive.publish_many(%s)", [json.dumps(items)])
+    ((severity, message),) = notices
+    assert (severity, " mail " in message, jobs.id in message) == ("WARNING", True, True)
+
+
+def test_event_id_filter_takes_the_id_that_publish_returns(saas):
+    saas.configure(policy={"max_attempts": 1})
+    saas.acme.create(saas.hooks.url("/acme"))
+    saas.hooks.answers["/acme"] = 422
+    publication, _ = saas.publish(), saas.publish()
+    saas.work()
+    operations, event_id = saas.app.operations, publication.event_id
+    backfill = Resend(destination=saas.acme.create(saas.hooks.url("/new")).id, backfill=True, event_id=event_id)
+    assert [copy.event for copy in saas.app.plans.preview(backfill).copies] == [event_id]
+    for tenant, expected in ((None, publication.deliveries), ("acme", publication.deliveries), ("zenith", ())):
+        deliveries = operations.search(DeliveryFilter(event_key=event_id, tenant=tenant)).items
+        dead_letters = operations.dead_letters(DeadLetterFilter(event_key=event_id, tenant=tenant)).items
+        assert tuple(view.id for view in deliveries) == tuple(view.delivery for view in dead_letters) == expected
 
 
 @on_sqlite

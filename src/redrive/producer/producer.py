@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import logging
 import os
 import socket
 import time
@@ -42,7 +43,7 @@ from redrive.producer.results import Job, Publication, to_jobs, to_publications
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
-    from redrive.domain.delivery import NewDelivery
+    from redrive.domain.delivery import NewDelivery, PublishResult
     from redrive.domain.policy import Policy
     from redrive.ledger.records import DeliveryView
     from redrive.webhooks.publish import Event
@@ -52,6 +53,7 @@ T = TypeVar("T")
 MIB: Final = 1024 * 1024
 FAST_CLOSE_TIMEOUT_S: Final = 0.5
 _ORDERING: Final = attrgetter("ordering")
+_MAX_UNSENT_WARNINGS: Final = 1000
 
 
 def _webhooks() -> ModuleType:
@@ -131,6 +133,8 @@ class Producer(ReportsWrongTypes):
         self._open_lock = PatchSafeLock()
         self._fan_out: Any = None
         """The callback that builds one delivery per subscribed destination. Created by the first publish."""
+        self._unsent_types: set[str] = set()
+        """The event types that :meth:`_report` has warned about."""
         fork.register_after_fork(self, type(self)._reset_after_fork)
         fork.FORK_LOCK.open_sqlite_checks.add(self, lambda producer: opening.has_open_file(producer._locate()))
 
@@ -547,7 +551,7 @@ class Producer(ReportsWrongTypes):
             One result per event, in order.
         """
         request = self._event_request(events, connection)
-        return to_publications(request.events, self._submit(request, connection))
+        return self._report(request, self._submit(request, connection))
 
     def publish_system_event(
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
@@ -567,7 +571,23 @@ class Producer(ReportsWrongTypes):
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
         request = self._event_request(events, connection)
-        return to_publications(request.events, await self._submit_async(request, connection))
+        return self._report(request, await self._submit_async(request, connection))
+
+    def _report(self, request: PublishRequest, results: Sequence[PublishResult]) -> list[Publication]:
+        """Return the publications, and log each event type once if the destination that it named did not get it."""
+        publications, warned = to_publications(request.events, results), self._unsent_types
+        for event, publication in zip(request.events, publications, strict=True):
+            is_unsent = event.destination is not None and publication.created and not publication.deliveries
+            if is_unsent and event.event_type not in warned and len(warned) < _MAX_UNSENT_WARNINGS:
+                warned.add(event.event_type)
+                logging.getLogger("redrive.webhooks").warning(
+                    "%s was not sent, because destination %s of tenant %r was removed or does not subscribe to it; "
+                    "after you subscribe it, send the stored events with redrive resend --backfill",
+                    event.event_type,
+                    event.destination,
+                    event.tenant,
+                )
+        return publications
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         """Validate events and build their publish request.

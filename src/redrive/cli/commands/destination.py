@@ -100,6 +100,9 @@ def change(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
     _print_destination(session, updated, f"changed {updated.name}")
+    subscribed = updated.settings.event_types
+    if subscribed and (dropped := [text for text in current.settings.event_types or ("*",) if text not in subscribed]):
+        session.out.warn(f"the subscriptions are now {', '.join(subscribed)}, and no longer list {', '.join(dropped)}")
     if updated.settings.url != current.settings.url:
         warn_of_token(session, updated.settings.url)
     if updated.settings.tls() != current.settings.tls():

@@ -12,7 +12,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.options import POLICY_OPTIONS, with_options
-from redrive.cli.output import plural
+from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import (
     complete_destination,
@@ -32,6 +32,7 @@ from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import as_utf8
+from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.process.dry_run import stop_if_dry_run
 
@@ -473,7 +474,8 @@ def publish(
     if not publication.deliveries and destination is not None:
         session.out.note(
             f"{destination} did not subscribe to {event_type} when it was published, so nothing is sent. "
-            f"See: redrive show {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
+            "After you subscribe it, run: redrive resend --backfill "
+            f"--destination {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
         )
     elif not publication.deliveries:
         session.out.note(
@@ -481,5 +483,8 @@ def publish(
             "nothing is sent. See: redrive destination list"
         )
     else:
+        if delay is not None and publication.created:  # a bare number is in seconds, which some users do not expect
+            now = session.now()
+            session.out.note(f"it is due {format_time(now + duration_us(delay, 'delay'), now)}")
         session.out.note(f"track it with: redrive show {publication.deliveries[0]}")
     return 0

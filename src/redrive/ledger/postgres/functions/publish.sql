@@ -27,6 +27,7 @@ DECLARE
   whys     text[] := '{}';
   over     record;
   flagged  bigint := 0;
+  unsent   record;
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
   made_seqs   bigint[];
@@ -179,6 +180,18 @@ BEGIN
   END IF;
   IF flagged > 0 THEN
     PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
+  END IF;
+  -- The Python library logs its own warning.
+  IF path = 'sql' AND strpos(heads, '"target"') > 0 THEN
+    FOR unsent IN
+      SELECT DISTINCT h.type, h.target
+      FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
+      WHERE h.target IS NOT NULL AND h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))
+    LOOP
+      RAISE WARNING 'redrive: % was not sent, because destination % was removed or does not subscribe to it',
+        unsent.type, unsent.target
+        USING HINT = 'after you subscribe it, run: redrive resend --backfill --destination ' || unsent.target;
+    END LOOP;
   END IF;
   IF verdicts IS NULL THEN
     RETURN QUERY
