@@ -64,9 +64,12 @@ def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
 def test_delayed_event_offers_resend_only_once_it_is_due(shop, visitor):
     endpoint = shop.acme.create(shop.hooks.url("/a"))
     (delivery_id,) = shop.publish(delay="10m").deliveries
+    shop.publish(delay="10m", sequence="a")
+    (follower_id,) = shop.publish(sequence="a").deliveries
     path = f"/deliveries/{delivery_id}"
     assert f"{path}/resend" not in visitor.get(path).text
-    assert [delivery.is_delayed for delivery in shop.acme.deliveries(endpoint).items] == [True]
+    assert f"{follower_id}/resend" not in visitor.get(f"/deliveries/{follower_id}").text
+    assert [delivery.is_delayed for delivery in shop.acme.deliveries(endpoint).items] == [False, True, True]
     shop.clock.advance("11m")
     assert f"{path}/resend" in visitor.get(path).text
     assert not errors(visitor.post(f"{path}/resend"))
