@@ -178,3 +178,35 @@ def test_concurrency_is_an_alias_of_slots(name: str) -> None:
 def test_event_type_pattern_is_refused_instead_of_matching_nothing(app: Redrive, crm: str, command: str) -> None:
     error = refusal(f"{command} --destination {crm} --event-type 'order.*' --yes")
     assert (error["code"], error["param"]) == ("invalid_input", "event_type")
+
+
+def test_cancel_points_from_an_event_id_to_the_filter_that_takes_it(app: Redrive, crm: str) -> None:
+    publication = app.publish("order.paid", {}, tenant="acme", delay="1h")
+    option = re.search(r"--event-id \S+", refusal(f"cancel {publication.event_id} --yes")["hint"])
+    assert option
+    act(f"cancel {option[0]} --yes")
+    assert app.operations.show(publication.deliveries[0]).disposition == "cancelled"
+
+
+def test_recover_points_from_a_task_to_its_handler(app: Redrive) -> None:
+    @app.task(name="shop.billing.tasks.welcome")
+    def welcome() -> None:
+        raise Permanent("policy")
+
+    welcome.enqueue()
+    app.run(burst=True)
+    assert "--handler" in ok("recover", "--task", welcome.name).err
+    assert welcome.name in refusal("recover --handler welcome --yes")["hint"]
+
+
+def test_hint_of_a_destinations_history_selects_the_same_tenants_destination(app: Redrive, crm: str) -> None:
+    ok("destination", "add", "crm", app.destinations.get(crm).settings.url, "--allow-http", "--tenant", "zenith")
+    (hint,) = re.findall(r": redrive (why .*)", ok("show", "crm", "--tenant", "acme").err)
+    ok(*shlex.split(hint))
+
+
+def test_changing_subscriptions_names_the_dropped_ones(app: Redrive, crm: str) -> None:
+    change = ("destination", "change", "crm", "--tenant", "acme", "--event-type", "order.*")
+    ok(*change)
+    assert "order.*" not in ok(*change, "--event-type", "mail.*").err
+    assert "mail.*" in ok(*change).err

@@ -23,6 +23,7 @@ from redrive.ledger.queries.criteria import (
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
+SCOPE_HINT: Final = "--scope and --task select a scope or an imported task, so use --handler for a redrive task"
 
 
 _METAVARS: Final = {datetime: "TIME", int: "N", str: "TEXT"}
@@ -129,6 +130,8 @@ def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilt
     error = session.operations.naming.unknown(filters)
     if error is None and (filters.error or filters.location):
         return f"no {what} matches; write exception classes and locations in full, as redrive failures shows them"
+    if error is None and filters.scope is not None:
+        return f"no {what} matches; {SCOPE_HINT}"
     if error is None:
         return f"no {what} matches"
     return f"no {what} matches; {error.message}" + (f" ({error.hint})" if error.hint else "")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Annotated, Any
 
 import typer
@@ -13,6 +14,7 @@ from redrive.cli.filters import LIST_FILTERS
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, sole_id
 from redrive.domain.delivery import Disposition
+from redrive.errors import InvalidInput
 
 Subjects = Annotated[
     list[str] | None,
@@ -54,6 +56,12 @@ def cancel(
         replay = session.backend().plans.show(replay_id)
         session.out.confirm(f"permanently cancel replay {replay.id}?", yes=yes)
         return release.end(session, replay.id, reason)
+    if event_id := sole_id(deliveries, "evt"):
+        hint = f"to select the event's deliveries, pass --event-id {shlex.quote(event_id)}"
+        raise InvalidInput("cancel takes delivery IDs or a replay ID, not an event ID", param="id", hint=hint)
+    if failure_id := sole_id(deliveries, "flr"):
+        hint = f"use the filters of the group's recover command, shown by: redrive failures {shlex.quote(failure_id)}"
+        raise InvalidInput("cancel takes delivery IDs or a replay ID, not a failure group", param="id", hint=hint)
     if dead or resolved or _is_one_dead_letter(session, deliveries or []):
         refuse_options("dead letters", {name: options[name] for name in ("state", "held")})
         return dead_resolve.discard(session, options, reason, deliveries, resolved, yes)

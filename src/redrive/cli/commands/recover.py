@@ -12,7 +12,7 @@ from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
-from redrive.cli.filters import common_filter
+from redrive.cli.filters import SCOPE_HINT, common_filter
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, sole_id
@@ -93,6 +93,8 @@ def recover(
             output.document({**preview.as_dict(), "preview": True})
         elif not preview.has_effect:
             output.note(_ALL_LEFT_OUT if preview.left_out else _NO_MATCH)
+            if not preview.left_out and options["scope"] is not None:
+                output.note(SCOPE_HINT)
         elif preview.refusal is None:
             output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
         return 5 if (reason is not None or dry_run) and not preview.has_effect and preview.left_out else 0

@@ -47,6 +47,9 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
         return 0
+    if not entries and subject.startswith("evt_"):
+        session.out.line("the event has no deliveries: none of its recipients subscribed, or retention deleted them")
+        return 0
     now = session.now()
     session.out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in entries])
     if subject.startswith("rdr_"):
@@ -67,5 +70,6 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
                 f"and {len(destination_by_delivery) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_..."
             )
     else:
-        session.out.note(f"to see whether its deliveries are blocked: redrive why {subject}")
+        name = subject if session.selected_tenant is None else destination_id  # other tenants may use the same name
+        session.out.note(f"to see whether its deliveries are blocked: redrive why {name}")
     return 0

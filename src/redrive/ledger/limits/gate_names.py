@@ -143,7 +143,9 @@ def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
     else:
         known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
         known_names += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
-    return closest_name(gate.name, [name for name in known_names if not name.startswith("dst_")])
+    known_names = [name for name in known_names if not name.startswith("dst_")]
+    full_names = (name for name in known_names if name.endswith(f".{gate.name}"))  # a task's name includes its module
+    return next(full_names, None) or closest_name(gate.name, known_names)
 
 
 def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:

@@ -146,7 +146,7 @@ def create_pause(
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
-                hint="use --replace to replace the existing pause, or end it with: redrive resume",
+                hint="use --replace to replace the existing pause, or resume the scope first",
             )
         end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)
@@ -192,7 +192,9 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     pause = _pause_of_scope(tx, gate)
     if pause is None or not pause.in_force(now):
         raise NotFound(
-            f"{gate_names.display_name(tx, gate)} is not paused",
+            "there is no pause of everything, although single scopes may be paused"
+            if gate.kind is GateKind.ALL
+            else f"{gate_names.display_name(tx, gate)} is not paused",
             param="gate",
             hint="to see the active pauses, run: redrive status",
         )
