@@ -258,6 +258,8 @@ def test_object_in_place_of_a_name_or_id_is_not_reported_as_a_database_error(rig
             (lambda value: app.destinations.list(tenant=value), "tenant"),
             (lambda value: app.operations.search(DeliveryFilter(scope=value)), "scope"),
             (app.operations.show, "delivery_id"),
+            (app.audit.list, "filters"),
+            (app.plans.preview, "selection"),
             (lambda value: task.job(value).result(0), "delivery_id"),
         ]:
             with pytest.raises(InvalidInput) as caught:

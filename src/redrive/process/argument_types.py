@@ -97,7 +97,7 @@ class _Mismatch(NamedTuple):
 
 
 def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], error: Exception) -> None:
-    """Raise for an argument that should be text, or whose wrong type ``error`` names. Other errors are bugs."""
+    """Raise for an argument that should be text, or that ``error`` refers to. Other errors are bugs."""
     if isinstance(error, InvalidInput) or not (isinstance(error, _SYMPTOMS) or _is_rejected_statement(error)):
         return
     try:
@@ -110,7 +110,8 @@ def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
         for argument in values if parameter.kind is not parameter.VAR_KEYWORD else ():
             for mismatch in _mismatches(name, parameter.annotation, function.__module__, argument, error):
                 is_not_text = mismatch.value is not None and _TEXT.fullmatch(mismatch.annotation)
-                if is_not_text or f"{type(mismatch.value).__name__}'" in str(error):
+                lacks_attribute = mismatch.value is not None and getattr(error, "obj", None) is mismatch.value
+                if is_not_text or lacks_attribute or f"{type(mismatch.value).__name__}'" in str(error):
                     raise mismatch.as_error() from error
 
 
