@@ -210,3 +210,13 @@ def test_changing_subscriptions_names_the_dropped_ones(app: Redrive, crm: str) -
     ok(*change)
     assert "order.*" not in ok(*change, "--event-type", "mail.*").err
     assert "mail.*" in ok(*change).err
+
+
+def test_cancel_points_from_a_failure_group_to_its_filters(app: Redrive) -> None:
+    dead, waiting = fail(app, "dead", "waiting")
+    (group,) = (group for group in app.failures.list().groups if group.dead)
+    flags = re.search(r" with (.*), and add", refusal(f"cancel {group.id} --yes")["hint"])
+    assert flags
+    act(f"cancel {flags[1]} --dead --yes")
+    assert not app.dead_letters.list()
+    assert [app.operations.show(job).disposition for job in (dead, waiting)] == ["dead", "waiting"]

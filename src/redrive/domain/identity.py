@@ -238,7 +238,12 @@ def from_text(prefix: str, text: str) -> bytes:
     """Parse a formatted ID into 16 bytes. Accepts either case and Crockford's aliases (o, i, l)."""
     head, _, tail = text.partition("_")
     if head.lower() != prefix or len(tail) != 26 or any(c not in _DECODE for c in tail):
-        raise InvalidInput(f"not a {prefix}_ ID: expected {prefix}_ and 26 base32 characters", param="id")
+        is_event = prefix == "dlv" and head == "evt" and is_id(text)
+        raise InvalidInput(
+            f"not a {prefix}_ ID: expected {prefix}_ and 26 base32 characters",
+            param="id",
+            hint=f"to select an event's deliveries, use the filter --event-id {text}" if is_event else None,
+        )
     number = 0
     for char in tail:
         number = number << 5 | _DECODE[char]

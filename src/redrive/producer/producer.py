@@ -7,6 +7,7 @@ import contextlib
 import copy
 import logging
 import os
+import shlex
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -581,11 +582,11 @@ class Producer(ReportsWrongTypes):
             if is_unsent and event.event_type not in warned and len(warned) < _MAX_UNSENT_WARNINGS:
                 warned.add(event.event_type)
                 logging.getLogger("redrive.webhooks").warning(
-                    "%s was not sent, because destination %s of tenant %r was removed or does not subscribe to it; "
-                    "after you subscribe it, send the stored events with redrive resend --backfill",
+                    "%s was not sent, because its destination was removed or does not subscribe to it; "
+                    "after you subscribe it, run: redrive resend --backfill --destination %s --tenant %s",
                     event.event_type,
-                    event.destination,
-                    event.tenant,
+                    shlex.quote(str(event.destination)),
+                    shlex.quote(event.tenant),
                 )
         return publications
 

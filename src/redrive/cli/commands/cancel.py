@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import Annotated, Any
 
 import typer
@@ -15,6 +14,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, sole_id
 from redrive.domain.delivery import Disposition
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import PARAMETERS
 
 Subjects = Annotated[
     list[str] | None,
@@ -56,11 +56,11 @@ def cancel(
         replay = session.backend().plans.show(replay_id)
         session.out.confirm(f"permanently cancel replay {replay.id}?", yes=yes)
         return release.end(session, replay.id, reason)
-    if event_id := sole_id(deliveries, "evt"):
-        hint = f"to select the event's deliveries, pass --event-id {shlex.quote(event_id)}"
-        raise InvalidInput("cancel takes delivery IDs or a replay ID, not an event ID", param="id", hint=hint)
     if failure_id := sole_id(deliveries, "flr"):
-        hint = f"use the filters of the group's recover command, shown by: redrive failures {shlex.quote(failure_id)}"
+        group = session.backend().failures.get(failure_id, tenant=session.selected_tenant)
+        filters = [parameter for parameter in PARAMETERS if parameter.name in group.filters]
+        flags = " ".join(parameter.option(group.filters[parameter.name]) for parameter in filters)
+        hint = f"select its waiting deliveries with {flags}, and add --dead for its dead letters"
         raise InvalidInput("cancel takes delivery IDs or a replay ID, not a failure group", param="id", hint=hint)
     if dead or resolved or _is_one_dead_letter(session, deliveries or []):
         refuse_options("dead letters", {name: options[name] for name in ("state", "held")})
