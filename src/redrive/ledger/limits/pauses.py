@@ -191,13 +191,8 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
     pause = _pause_of_scope(tx, gate)
     if pause is None or not pause.in_force(now):
-        raise NotFound(
-            "there is no pause of everything, although single scopes may be paused"
-            if gate.kind is GateKind.ALL
-            else f"{gate_names.display_name(tx, gate)} is not paused",
-            param="gate",
-            hint="to see the active pauses, run: redrive status",
-        )
+        scope = "the ledger as a whole" if gate.kind is GateKind.ALL else gate_names.display_name(tx, gate)
+        raise NotFound(f"{scope} is not paused", param="gate", hint="to see the active pauses, run: redrive status")
     return pause
 
 
