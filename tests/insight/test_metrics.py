@@ -23,6 +23,7 @@ from tests.support.reads_support import (
     LedgerHarness,
     ledger_location,
     opened,
+    unused_ledger_location,
 )
 
 from redrive.domain.breaker import BreakerRules
@@ -58,16 +59,8 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
 
 @pytest.fixture(params=LEDGERS)
 def fresh_harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
-    """A desk at tables that never had a row: PostgreSQL goes on counting those of earlier tests."""
-    if request.param == "sqlite":
-        with opened(tmp_path / "l.db") as ledger_harness:
-            yield ledger_harness
-        return
-    postgres = request.getfixturevalue("postgres")
-    name = postgres.create_database()
-    with opened(postgres.url(name, notify="off")) as ledger_harness:
+    with opened(unused_ledger_location(request, tmp_path)) as ledger_harness:
         yield ledger_harness
-    postgres.drop_database(name)
 
 
 def scrape(harness: LedgerHarness) -> Page:

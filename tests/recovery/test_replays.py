@@ -22,6 +22,7 @@ from tests.support.reads_support import (
     LedgerHarness,
     ledger_location,
     opened,
+    unused_ledger_location,
 )
 from tests.support.redrive_support import (
     FAST,
@@ -65,6 +66,12 @@ ADA, BEN = Actor("ada", Role.OPERATOR, "cli"), Actor("ben", Role.APPROVER, "cli"
 @pytest.fixture(params=LEDGERS)
 def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
     with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
+
+
+@pytest.fixture(params=LEDGERS)
+def fresh_harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(unused_ledger_location(request, tmp_path)) as ledger_harness:
         yield ledger_harness
 
 
@@ -118,27 +125,31 @@ def explain(harness: LedgerHarness, name: str) -> str:
     return f"EXPLAIN {strip_comments(load_statements('postgres')[name])}"
 
 
-def test_replay_report_reads_failed_and_skipped_items_by_index(harness: LedgerHarness) -> None:
+def test_replay_report_reads_failed_and_skipped_items_by_index(fresh_harness: LedgerHarness) -> None:
     """It is read every few seconds while somebody watches, and most of a large redrive is delivered."""
-    statement = explain(harness, "redrive_reasons")
+    if fresh_harness.dialect != "sqlite":  # on an empty table, PostgreSQL rates all indexes about the same
+        fresh_harness.change(
+            "INSERT INTO @redrive_item (redrive, dead_letter, seq, ambiguous, state) "
+            "SELECT 1, n, n, 0, CASE WHEN n <= 20 THEN 'failed' ELSE 'delivered' END FROM generate_series(1, 2000) n"
+        )
+        fresh_harness.change("ANALYZE @redrive_item")
+    statement = explain(fresh_harness, "redrive_reasons")
 
     def explained(tx: Tx) -> str:
         prefer_index_scans(tx)
         return str(tx.rows(statement, (1,)))
 
-    assert "redrive_item_reasons" in harness.ledger.read_sync(explained)
+    assert "redrive_item_reasons" in fresh_harness.ledger.read_sync(explained)
 
 
-def test_lookup_of_deliveries_already_in_another_replay_uses_the_delivery_index(harness: LedgerHarness) -> None:
+def test_lookup_of_deliveries_already_in_another_replay_uses_the_delivery_index(fresh_harness: LedgerHarness) -> None:
     """Each step asks that, and each part of a new plan; another may have 100,000 that nobody has counted yet."""
-    statement = explain(harness, "redrive_others")
+    statement = explain(fresh_harness, "redrive_others")
 
     def explained(tx: Tx, now: int) -> str:
-        if harness.dialect != "sqlite":  # discard statistics that earlier tests left in the shared schema
-            tx.rows("UPDATE pg_class SET reltuples = -1, relpages = 0 WHERE relname = 'redrive_item' RETURNING 1", ())
         return str(tx.rows(statement, (int_array(tx, range(200)), now, 1)))
 
-    query_plan = harness.ledger.transact_sync(explained)
+    query_plan = fresh_harness.ledger.transact_sync(explained)
     assert "redrive_item_by_delivery" in query_plan
     assert "redrive_item_pkey" not in query_plan
 

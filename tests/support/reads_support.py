@@ -369,3 +369,13 @@ def ledger_location(request: pytest.FixtureRequest, tmp_path: Path) -> Path | st
     name, give_back = schemas.lend(START)
     request.addfinalizer(give_back)
     return str(schemas.url(name))
+
+
+def unused_ledger_location(request: pytest.FixtureRequest, tmp_path: Path) -> Path | str:
+    """Like :func:`ledger_location`, for tests of query plans and row estimates.
+
+    A reused PostgreSQL schema keeps the planner statistics and index pages of earlier tests.
+    """
+    if request.param == "sqlite":
+        return tmp_path / "l.db"
+    return f"{request.getfixturevalue('database')}?notify=off"
