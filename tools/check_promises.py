@@ -1,4 +1,4 @@
-"""Check that `make test` keeps a test of every promise and the tenancy tests, and that every mutant still applies.
+"""Check that CI tests every promise, that `make test` keeps the tenancy tests, and that every mutant still applies.
 
 `docs/promises.toml` lists the promises: a table for each section, and an ID and a sentence for each promise. A test
 names the promises that it shows with ``@pytest.mark.promise("id")``. Promises under ``["not in this release"]`` must
@@ -69,9 +69,14 @@ def promises_of(case: pytest.Item) -> set[str]:
     return {name for mark in case.iter_markers("promise") for name in mark.args}
 
 
+def in_ci(case: pytest.Item) -> bool:
+    """Return whether `.ci/run` runs a case."""
+    return not case.get_closest_marker("full")
+
+
 def in_make_test(case: pytest.Item) -> bool:
     """Return whether `make test` runs a case."""
-    return not (case.get_closest_marker("slow") or case.get_closest_marker("full"))
+    return in_ci(case) and not case.get_closest_marker("slow")
 
 
 def malformed(sections: dict[str, Any]) -> Iterator[str]:
@@ -92,11 +97,11 @@ def malformed(sections: dict[str, Any]) -> Iterator[str]:
 
 
 def promise_problems(promised: set[str], later: set[str], cases: list[pytest.Item]) -> Iterator[str]:
-    """Report promises without a test in `make test`, and marks that show nothing."""
-    always = {name for case in cases if in_make_test(case) for name in promises_of(case)}
+    """Report promises without a test in CI, and marks that show nothing."""
+    always = {name for case in cases if in_ci(case) for name in promises_of(case)}
     sometimes = {name for case in cases for name in promises_of(case)}
     for name in sorted(promised - always):
-        reason = "all its tests are `slow` or `full`; keep one in `make test`"
+        reason = "all its tests are `full`, which CI does not run; mark one `slow` instead"
         yield f"{name}: {reason if name in sometimes else 'no test shows it'}"
     for case in filter(promises_of, cases):
         test = function_id(case.nodeid)
@@ -144,7 +149,8 @@ def main() -> int:
     cases = collect(root)
     problems = [*promise_problems(promised, later, cases), *tier_problems(cases), *mutant_problems(mutants, cases)]
     summary = f"{len(promised)} promises, {len(mutants)} mutants and {len(later)} promises {LATER}"
-    summary += f"; `make test` runs {sum(map(in_make_test, cases))} of {len(cases)} cases"
+    summary += f"; of {len(cases)} cases, CI runs {sum(map(in_ci, cases))}"
+    summary += f" and `make test` runs {sum(map(in_make_test, cases))}"
     return report("promises", list(dict.fromkeys(problems)), summary)
 
 

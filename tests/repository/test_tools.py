@@ -366,13 +366,19 @@ def test_guarantee_coverage_lint_counts_direct_inherited_and_imported_pytest_mar
 
 
 @pytest.mark.slow
+def test_slow_test_is_enough_for_a_promise(tmp_path: Path) -> None:
+    tree = small_tree(tmp_path, index=INDEX + 'long = "It takes long."\n', tests=LONG.replace("full", "slow"))
+    code, output = run("check_promises.py", tree)
+    assert code == 0, output
+
+
+@pytest.mark.slow
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize(
     ("index", "tests", "expected"),
     [
         ('bare = "Nothing shows it."\n', "", "bare: no test shows it"),
-        ('long = "It takes long."\n', LONG, "long: all its tests are `slow` or `full`"),
-        ('long = "It takes long."\n', LONG.replace("full", "slow"), "long: all its tests are `slow` or `full`"),
+        ('long = "It takes long."\n', LONG, "long: all its tests are `full`"),
         ("", SKIPPED, "test_skipped is skipped"),
         ("", LONG, "test_long shows long, which is no promise"),
         ('["not in this release"]\nlong = "Later."\n', LONG, "shows long, which is not in this release"),
