@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.inherited_state import reset_inherited_state
 from tests.support.ledger_kinds import LEDGERS
 
 if TYPE_CHECKING:
@@ -22,11 +23,10 @@ if TYPE_CHECKING:
     from tests.support.services.postgres import PostgresServer
 
 
+reset_inherited_state()
 # The tests start Python hundreds of times. Where bytecode is not kept, each start compiles everything anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-# Typer colours its output when this is set, even without a terminal.
-os.environ.pop("GITHUB_ACTIONS", None)
 # Collect garbage less often. A worker's threshold is higher still, so tests can see a worker restore this one.
 gc.set_threshold(9_000)
 
@@ -57,7 +57,7 @@ def pytest_pycollect_makeitem() -> Generator[None, object, object]:
 
 
 def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Function]:
-    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave `make test`."""
+    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave CI."""
     ids = {
         case: case.callspec.id for case in cases if hasattr(case, "callspec") and not case.get_closest_marker("full")
     }

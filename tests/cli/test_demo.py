@@ -38,11 +38,9 @@ LINES = (
 
 
 def run(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    environ = {name: value for name, value in os.environ.items() if name not in ("FORCE_COLOR", "COLUMNS")}
     return subprocess.run(
         [sys.executable, DEMO, *arguments],
         cwd=ROOT,
-        env=environ,
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

@@ -343,7 +343,7 @@ def test_unexpected_exception_is_reported_by_class_and_location_without_its_mess
 def test_output_has_no_colour_when_not_writing_to_a_terminal(folder: Path) -> None:
     ok("init")
     for arguments in (["status"], ["config"], ["nonsense"]):
-        result = call(*arguments, cwd=folder, FORCE_COLOR="")
+        result = call(*arguments, cwd=folder)
         assert "\x1b" not in result.out + result.err
 
 

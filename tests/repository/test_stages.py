@@ -36,7 +36,7 @@ def checkout(tmp_path: Path) -> Path:
 
 
 def run(checkout: Path, *command: str) -> subprocess.CompletedProcess[str]:
-    environment = os.environ | {"TEST_WORKERS": "0", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "MAKEFLAGS": ""}
+    environment = os.environ | {"TEST_WORKERS": "0", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(
         command, cwd=checkout, env=environment, capture_output=True, text=True, timeout=300, check=False
     )
@@ -46,7 +46,6 @@ def passed(result: subprocess.CompletedProcess[str], area: str = "first") -> lis
     return sorted(re.findall(rf"^PASSED tests/{area}/\S+::test_(\w+)", result.stdout, re.MULTILINE))
 
 
-@pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "tiers"),
