@@ -14,6 +14,7 @@ import psycopg
 import pytest
 from tests.support.earlier_release import Release
 from tests.support.fair_support import JOB, LEASE, QueueHarness, tenants
+from tests.support.raw_sql import execute
 from tests.support.reads_support import START, LedgerHarness, ledger_location, opened
 
 from redrive import Redrive
@@ -100,6 +101,25 @@ def test_300_throttled_tenants_add_few_page_reads_to_other_webhooks(database: st
         assert page_reads(1) <= 1.3 * single
         assert page_reads(15) <= 1.3 * backlog
         assert not has_due_work(queue, WEBHOOK)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "name", "max_ratio"), [(GateKind.TENANT, "idle", 1.5), (GateKind.HANDLER, "job", 2)], ids=["idle", "ample"]
+)
+def test_limit_that_throttles_nothing_adds_few_page_reads_to_a_backlog(
+    database: str, kind: GateKind, name: str, max_ratio: float
+) -> None:
+    def page_reads() -> int:
+        return min(measure("blocks_fetched", lambda: leases.extend(queue.take(4))) for _ in range(5))
+
+    with closing(LedgerHarness(database)) as harness:
+        queue, leases = QueueHarness(harness), []
+        queue.add_each([{"tenant": f"t{number}"} for number in range(500)] * 2)
+        without_limit = page_reads()
+        queue.limit(kind, name, rate="100/s", burst=100)
+        assert page_reads() <= max_ratio * without_limit
+        assert len(tenants(leases)) == 40
 
 
 @pytest.mark.parametrize("limit", LIMITS)
@@ -269,3 +289,49 @@ def test_previous_release_counts_resumes_and_runs_parked_jobs(database: str, tmp
         release.run("worker", "--app", "shop:app", "--burst")
         assert {app.operations.show(job.delivery_id).disposition for job in jobs} == {"delivered"}
         assert app.operations.verify().ok
+
+
+REPORTS = """
+import os, redrive
+app = redrive.Redrive(os.environ["REDRIVE_LEDGER"])
+
+@app.task(name="report", pool="reports")
+def report():
+    pass
+
+def enqueue():
+    for options in [{"priority": 0}, {"priority": 2}, {"pool": "other"}] * 3:
+        report.using(**options).enqueue()
+"""
+UNFINISHED = "SELECT count(*), count(*) FILTER (WHERE parked) FROM redrive.delivery_state WHERE disposition <> 2"
+
+
+def test_resumed_task_runs_in_every_pool_and_priority(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REDRIVE_LEDGER", database)
+    exec(REPORTS, shop := {"__name__": "shop"})
+    with shop["app"] as app:
+        app.init()
+        shop["enqueue"]()
+        app.operations.pausing.pause(Gate(GateKind.HANDLER, "report"), reason="outage")
+        app.run(burst=True)
+        assert execute(database, UNFINISHED) == [(9, 9)]
+        app.operations.pausing.resume(Gate(GateKind.HANDLER, "report"), reason="fixed")
+        app.run(burst=True)
+        assert execute(database, UNFINISHED) == [(0, 0)]
+
+
+@pytest.mark.slow
+def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path: Path) -> None:
+    (tmp_path / "shop.py").write_text(REPORTS + "if os.path.exists('new'):\n    os.remove('new')\n    enqueue()\n")
+    (tmp_path / "new").touch()
+    release, worker = Release("0.7.0", database, tmp_path), ("worker", "--app", "shop:app", "--burst")
+    release.run("init")
+    release.run("pause", "--tenant", "default", "--reason", "outage", "--as-is")
+    release.run(*worker)
+    release.run("resume", "--tenant", "default", "--reason", "fixed")
+    release.run(*worker)
+    assert execute(database, UNFINISHED) == [(6, 6)]
+    with Redrive(database) as app:
+        app.init()
+    release.run(*worker)
+    assert execute(database, UNFINISHED) == [(0, 0)]

@@ -26,6 +26,9 @@ from redrive.ledger.postgres.statements import get_statement
 BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 _UNPLANNED_LOCK_WAIT_MS: Final = 50
 """The wait for any lock that a step did not take in advance. The application may be waiting for the step by then."""
+_CLAIMS_WAIT_MS: Final = 2000
+"""The wait for running claims. Only other claims and changes to limits queue behind it."""
+_PARKING_VERSION: Final = 72
 _PARAMETER: Final = re.compile(r"\$(\d+)")
 
 
@@ -117,11 +120,22 @@ class MigrationPlan:
             if migration.version >= self.reached:
                 yield from self._index_steps(parts.indexes)
                 guard = self._guard(migration.version, parts.indexes)
-        statements = [*guard, self._named("migration_assume_owner"), *self._lock(()), *function_changes]
+        yield self._functions_step(guard, function_changes)
+
+    def _functions_step(self, guard: Sequence[str], function_changes: Sequence[str]) -> Step:
+        # The functions of 0.7.0 used another key for parked_flow, and so left some parked deliveries without a row.
+        rebuilds_parking = self.version >= _PARKING_VERSION and "unpark_quotas_2" not in self.functions
+        statements = [*guard, self._named("migration_assume_owner")]
+        if rebuilds_parking:  # no claim may park a flow with the old functions after the rebuild
+            statements += [self._named("migration_settings", _CLAIMS_WAIT_MS), self._named("gates_lock")]
+        statements += [*self._lock(()), *function_changes]
         if self.installs_functions:
             statements += [*install.functions(), self._record_functions()]
+        if rebuilds_parking:
+            statements.append(self._named("migration_forget_parked_flows"))
+            statements.append(self._named("migration_record_parked_flows", self.now))
         statements.append(self._named("migration_confirm", self.migrations[-1].version))
-        yield self._transaction("installing the functions", statements)
+        return self._transaction("installing the functions", statements)
 
     def _index_steps(self, builds: Mapping[str, str]) -> Iterator[Step]:
         for name, build in builds.items():

@@ -143,3 +143,12 @@ DROP INDEX CONCURRENTLY IF EXISTS {schema}.{index}
 -- Try to become the only process that runs the steps of an upgrade, until this transaction ends.
 SELECT pg_try_advisory_xact_lock(hashtextextended('redrive.upgrade.{schema}', 0)),
        set_config('idle_in_transaction_session_timeout', '0', true)
+
+-- name: migration_forget_parked_flows (postgres)
+DELETE FROM {schema}.parked_flow
+
+-- name: migration_record_parked_flows (postgres)
+-- Record every flow that has parked deliveries, so that the next claims check its limits. $1 now, or null
+INSERT INTO {schema}.parked_flow (flow, lane, route, share, awaits, check_at)
+SELECT h.flow # h.route # h.share, h.lane, h.route, h.share, 1, coalesce($1::bigint, {schema}.clock_us())
+FROM {schema}.parked_heads_1(-1, 0, 0, 0, NULL) h

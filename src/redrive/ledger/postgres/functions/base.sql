@@ -268,7 +268,7 @@ SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   IF NEW.parked IS NOT NULL THEN
     UPDATE {schema}.delivery_state s SET parked = NULL WHERE s.seq = NEW.seq AND NEW.disposition <= 1;
-    INSERT INTO {schema}.parking_wakeup (target) VALUES (NEW.flow) ON CONFLICT DO NOTHING;
+    INSERT INTO {schema}.parking_wakeup (target) VALUES (NEW.flow # NEW.route # NEW.share) ON CONFLICT DO NOTHING;
   ELSIF current_setting('transaction_isolation') <> 'read committed'   -- an older snapshot may miss a parked flow
         OR (SELECT min(f.scope) FROM {schema}.parked_flow f) IS NOT NULL THEN
     INSERT INTO {schema}.parking_wakeup (target)

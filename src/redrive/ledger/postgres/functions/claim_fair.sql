@@ -85,6 +85,7 @@ DECLARE
   around     boolean := false;
   is_first   boolean := true;
   rest       int := quota;
+  is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
   spread     int;                          -- tenants, or flows of one tenant, examined per step
   step       record;                       -- the step's flows: see turns_1
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
@@ -98,23 +99,31 @@ DECLARE
   served     int; last_share bigint; last_left int;
 BEGIN
   LOOP
-    spread := CASE WHEN c.gated THEN 80 ELSE least(512, rest) END;
+    spread := CASE WHEN c.gated AND NOT is_narrow THEN 80 ELSE least(512, rest) END;
     step := {schema}.turns_1(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
     from_share := step.from_share;
     around := step.around;
-    c.cut := c.cut OR step.some_left;
     EXIT WHEN step.f_share IS NULL;        -- other workers have claimed everything
-    c.hops := c.hops - cardinality(step.f_share);
 
     IF c.gated THEN
       SELECT g.states, g.weights, g.limits, g.opens INTO states, weights, limits, opens
       FROM {schema}.gates_over_1(of_route, of_lane, step.f_share, step.f_flow, c.now_us, false) g;
       c := {schema}.lock_limits_1(c, states, limits, opens);
+      IF is_narrow AND 0 <> ANY (states)
+         AND (step.some_left OR (NOT step.circle AND {schema}.limits_bind_1(c, states, limits, weights))) THEN
+        -- Sharing a limit fairly, and passing over throttled flows, need a wider view. Start again.
+        is_narrow := false;
+        from_share := origin;
+        around := false;
+        CONTINUE;
+      END IF;
       IF 2 = ANY (states) OR 0 = ANY (c.gate_rooms) THEN
         PERFORM {schema}.park_1(c, of_route, of_lane, step.f_share, step.f_flow,
                                 {schema}.flows_to_park_1(c, states, limits, opens));
       END IF;
     END IF;
+    c.cut := c.cut OR step.some_left;
+    c.hops := c.hops - cardinality(step.f_share);
     limited := c.gated AND 1 = ANY (states);
 
     -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
@@ -141,7 +150,7 @@ BEGIN
         EXIT WHEN room - c.room >= rest;
       END LOOP;
     ELSE
-      IF c.gated AND {schema}.unpark_quotas_1(of_lane, step.f_flow, dealt.f_quota, c.now_us) THEN
+      IF c.gated AND {schema}.unpark_quotas_2(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, c.now_us) THEN
         step.f_head := NULL;               -- an unparked delivery may now be first
       END IF;
       took := {schema}.take_1(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, step.f_head, rest, c.now_us,
@@ -156,6 +165,7 @@ BEGIN
     END IF;
     rest := rest - (room - c.room);
     is_first := false;
+    is_narrow := false;
 
     -- Record the tenant served last and its unused quota. A starved flow is served first next time.
     served := least(cardinality(counts), starved - 1);
@@ -279,7 +289,7 @@ BEGIN
   END LOOP;
   IF amount > 0 THEN
     IF c.gated THEN
-      PERFORM {schema}.unpark_quotas_1(of_lane, ARRAY[of_flow], ARRAY[amount], c.now_us);
+      PERFORM {schema}.unpark_quotas_2(of_route, of_lane, ARRAY[of_share], ARRAY[of_flow], ARRAY[amount], c.now_us);
     END IF;
     -- SKIP LOCKED does not skip our own locks, so exclude the rows already selected.
     SELECT array_agg(d.ctid), array_agg(d.seq) INTO places, seqs FROM (

@@ -118,6 +118,17 @@ BEGIN
 END
 $$;
 
+-- Return whether a flow in a result of gates_over_1 is blocked, or a locked limit cannot give each of its flows a turn.
+CREATE OR REPLACE FUNCTION {schema}.limits_bind_1(c {schema}.claim, states int[], limits text[], weights int[])
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+  RETURN 2 = ANY (states) OR EXISTS (
+    SELECT FROM unnest(limits, weights) f (limits, weight), unnest(string_to_array(f.limits, ',')::bigint[]) u (gate)
+    GROUP BY u.gate HAVING sum(f.weight) > c.gate_rooms[array_position(c.gates, u.gate)]);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.limits_bind_1 TO PUBLIC;   -- see claim_parking.sql
+
 -- Return the position in gates of the limit that allows the fewest leases, or null if limits is null.
 CREATE OR REPLACE FUNCTION {schema}.tightest_1(limits text, gates bigint[], rooms int[], OUT tightest int)
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$

@@ -8,6 +8,10 @@
 --
 -- Steps 1 and 2 read the limits after taking one lock. A concurrent change is therefore either visible to step 1, or
 -- its wake-up is consumed after the parked flow has committed. Parking never allows a lease: claims still check limits.
+--
+-- delivery_state.flow alone does not identify a flow: each pool and pooled priority has its own route, and deliveries
+-- from before 0.3.0 have share 0. parked_flow.flow and a flow's wake-ups therefore hold flow # route # share, and the
+-- same operation reverses that. A wider primary key would stop logical replication while only one side is migrated.
 
 -- Take the lock for writing parked_flow, unless another claim has it.
 CREATE OR REPLACE FUNCTION {schema}.try_parking_lock_1() RETURNS boolean LANGUAGE sql AS $$
@@ -176,7 +180,7 @@ BEGIN
     CONTINUE WHEN wait.awaits IS NULL;
     UPDATE {schema}.delivery_state s SET stage = 1, parked = true WHERE s.ctid = ANY (places);
     INSERT INTO {schema}.parked_flow (flow, lane, route, share, scope, awaits, check_at)
-    VALUES (flows[i], of_lane, of_route, shares[i], wait.scope, wait.awaits, wait.check_at)
+    VALUES (flows[i] # of_route # shares[i], of_lane, of_route, shares[i], wait.scope, wait.awaits, wait.check_at)
     ON CONFLICT (flow, lane) DO UPDATE SET scope = excluded.scope, awaits = excluded.awaits, check_at = excluded.check_at;
     budget := budget - cardinality(places);
     EXIT WHEN budget = 0;
@@ -191,7 +195,7 @@ DECLARE
   places constant tid[] := ARRAY(
     SELECT s.ctid FROM {schema}.delivery_state s
     WHERE s.disposition = 0 AND s.parked AND s.route = f.route AND s.lane = f.lane AND s.share = f.share
-      AND s.flow = f.flow AND s.deadline_at > expires_after
+      AND s.flow = f.flow # f.route # f.share AND s.deadline_at > expires_after
     ORDER BY s.priority, s.available_at, s.seq LIMIT amount FOR UPDATE SKIP LOCKED);
 BEGIN
   UPDATE {schema}.delivery_state s SET stage = 0, parked = false WHERE s.ctid = ANY (places);
@@ -200,12 +204,16 @@ END
 $$;
 
 -- Unpark as many deliveries as the claim is about to select from each flow. Return whether any flow was parked.
-CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_1(of_lane int, flows bigint[], quotas int[], now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_2(of_route bigint, of_lane int, shares bigint[], flows bigint[],
+                                                    quotas int[], now_us bigint)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   f     record;
   quota int;
 BEGIN
+  FOR i IN 1 .. cardinality(flows) LOOP
+    flows[i] := flows[i] # of_route # shares[i];
+  END LOOP;
   FOR f IN SELECT x.* FROM {schema}.parked_flow x WHERE x.flow = ANY (flows) AND x.lane + 0 = of_lane LOOP
     quota := quotas[array_position(flows, f.flow)];
     IF quota > 0 AND {schema}.unpark_1(f, quota, now_us) < quota THEN
@@ -244,7 +252,7 @@ BEGIN
              ORDER BY x.check_at LIMIT 256) x LOOP
     head := (SELECT s.seq FROM {schema}.delivery_state s
              WHERE s.disposition = 0 AND s.parked AND s.route = f.route AND s.lane = f.lane AND s.share = f.share
-               AND s.flow = f.flow
+               AND s.flow = f.flow # f.route # f.share
              ORDER BY s.priority, s.available_at, s.seq LIMIT 1);
     IF head IS NULL THEN
       DELETE FROM {schema}.parked_flow x WHERE x.flow = f.flow AND x.lane = f.lane;
@@ -276,9 +284,24 @@ BEGIN
 END
 $$;
 
+-- Return the first parked delivery of each flow after a position, with one index probe per flow.
+CREATE OR REPLACE FUNCTION {schema}.parked_heads_1(after_route bigint, after_lane int, after_share bigint,
+                                                   after_flow bigint, max_flows int)
+RETURNS TABLE (route bigint, lane smallint, share bigint, flow bigint, seq bigint) LANGUAGE sql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
+  WITH RECURSIVE head (route, lane, share, flow, seq) AS (
+    SELECT after_route, after_lane::smallint, after_share, after_flow, NULL::bigint
+    UNION ALL
+    SELECT next.* FROM head h CROSS JOIN LATERAL (
+      SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
+      WHERE s.disposition = 0 AND s.parked AND (s.route, s.lane, s.share, s.flow) > (h.route, h.lane, h.share, h.flow)
+      ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at, s.seq LIMIT 1) next)
+  SELECT * FROM head h WHERE h.seq IS NOT NULL LIMIT max_flows
+$$;
+
 -- Running workers reach these through reserve_3, also where default privileges withhold EXECUTE. They have only the
 -- caller's privileges.
 GRANT EXECUTE ON FUNCTION {schema}.scope_key, {schema}.try_parking_lock_1, {schema}.min_parking_us_1,
   {schema}.parking_summary_1, {schema}.gate_wait_1, {schema}.watch_permits_1, {schema}.longest_wait_1,
-  {schema}.flows_to_park_1, {schema}.park_1, {schema}.unpark_1, {schema}.unpark_quotas_1, {schema}.check_parked_1,
-  {schema}.wake_parked_1 TO PUBLIC;
+  {schema}.flows_to_park_1, {schema}.park_1, {schema}.unpark_1, {schema}.unpark_quotas_2, {schema}.check_parked_1,
+  {schema}.wake_parked_1, {schema}.parked_heads_1 TO PUBLIC;

@@ -209,3 +209,9 @@ BEGIN
   JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
 END
 $$;
+
+-- Only the functions of 0.7.0 called this, and they have been replaced.
+CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_1(of_lane int, flows bigint[], quotas int[], now_us bigint)
+RETURNS boolean LANGUAGE sql AS $$
+  SELECT false
+$$;
