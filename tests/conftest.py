@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.inherited_state import reset_inherited_state
 from tests.support.ledger_kinds import LEDGERS
+from tests.support.repairs import record_repairs, take_repairs
 
 if TYPE_CHECKING:
     # Imported where a test asks for a server: the other tests need neither a driver nor a service.
@@ -38,6 +39,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
     pytest.register_assert_rewrite("tests.compatibility.upgrades")
     config.pluginmanager.import_plugin("tests.support.services.not_run")
+    record_repairs(os.getpid())
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(fast_temp_dir()))
 
     # How long an example takes says how busy the machine is, and nothing about the code.
@@ -103,6 +105,14 @@ def dead_letter_log_reset() -> None:
     from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 
     DEAD_LETTER_LOGGER._since, DEAD_LETTER_LOGGER._count = -60.0, 0
+
+
+@pytest.fixture(autouse=True)
+def no_hidden_repairs(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Fail a test that needed the repair duty, unless it is marked ``repairs``."""
+    yield
+    messages = take_repairs()
+    assert not messages or request.node.get_closest_marker("repairs"), f"a wake-up was lost: {messages}"
 
 
 def _reset_logger(log: logging.Logger) -> None:

@@ -12,6 +12,7 @@ from tests.support.cli_rig import ok, run
 from tests.support.hangs import LOCATION
 from tests.support.portal_rig import Visitor
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
+from tests.support.repairs import delete_wakeup_records
 
 from redrive.api import Api
 from redrive.client import Client
@@ -73,6 +74,12 @@ def reject_the_first_event(world):
 @case("secrets_expired", "incident", 3, "secrets_expired", None, setup={"is_managed": False})
 def expire_the_secret(world):
     world.expire_secret(world.destination)
+
+
+@case("unreachable", "warning", 2, "unreachable", setup={"sequence": "a"})
+def lose_the_wakeup_of_a_sequence(world):
+    world.app.operations.cancel(world.deliveries[0], reason="obsolete")
+    delete_wakeup_records(world.app.ledger)
 
 
 @case("not_starting", "incident", 3, "not_starting")
@@ -169,7 +176,9 @@ def test_every_cause_has_a_case():
 
 @pytest.mark.promise("blockers-everywhere")
 @pytest.mark.full_except(*(f"sqlite-{code}" for code in BlockerCode), "postgres-sequence_stopped", "postgres-hanging")
-@pytest.mark.parametrize("code", BlockerCode, ids=str)
+@pytest.mark.parametrize(
+    "code", [pytest.param(code, marks=[pytest.mark.repairs] * (code == "unreachable")) for code in BlockerCode], ids=str
+)
 def test_cause_appears_on_every_surface_and_its_command_works(world: World, code):
     expected, app, connection = CASES[code], world.app, world.options
     replay = world.start_replay(**expected.setup or {})

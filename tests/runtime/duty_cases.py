@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from tests.support.cli_rig import receiver
 from tests.support.fleet_support import claim_count, execute, register_worker
+from tests.support.repairs import delete_wakeup_records
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import AddressPolicy, JobSpec, Permanent, Policy, Redrive, WorkerSettings
@@ -89,6 +90,13 @@ def pools(scene):
 def turns(scene):
     scene.open().enqueue("job", key=1, sequence="order")
     return scene.has("delivery_state WHERE hold = 0 OR fence > 0")  # returning it unstarted blocks it again
+
+
+def repairs(scene):
+    scene.request.applymarker("repairs")
+    scene.open().enqueue("job", key=1, sequence="order")
+    delete_wakeup_records(scene.app.ledger)
+    return scene.has("delivery_state WHERE hold = 0 OR fence > 0")
 
 
 def schedules(scene):
@@ -284,4 +292,5 @@ CASES = {
     DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
     DutyKind.ERASURES: Case(erasures, True, ("child", "relay")),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
+    DutyKind.REPAIRS: Case(repairs, False),
 }

@@ -34,7 +34,13 @@ _REST_FACTOR: Final = 9
 _GRACE_US: Final = MINUTE
 """The time that a deploy or an autoscaler gets to start a worker."""
 _STOPPED_CODES: Final = frozenset(
-    {BlockerCode.HANGING, BlockerCode.UNSERVED, BlockerCode.NOT_STARTING, BlockerCode.CONCURRENCY}
+    {
+        BlockerCode.HANGING,
+        BlockerCode.UNSERVED,
+        BlockerCode.UNREACHABLE,
+        BlockerCode.NOT_STARTING,
+        BlockerCode.CONCURRENCY,
+    }
 )
 _log = logging.getLogger("redrive.alerts")
 

@@ -16,6 +16,7 @@ _TITLES: Final = {
     BlockerCode.UNSERVED: "{} has had no worker",
     BlockerCode.SEQUENCE_STOPPED: "{} has been stopped",
     BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
+    BlockerCode.UNREACHABLE: "{} has lost a wake-up, with work waiting",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
     BlockerCode.SCHEDULE_STUCK: "{} has been unable to run",
     BlockerCode.PAUSED: "{} has been paused",

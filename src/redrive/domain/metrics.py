@@ -31,6 +31,8 @@ class WorkerCounter(enum.StrEnum):
     """Histogram of the time from becoming due to being delivered."""
     RECEIVER_DUPLICATES = "receiver_duplicates"
     LEASES_EXPIRED = "leases_expired"
+    REPAIRS = "repairs"
+    """Lost wake-ups that were repaired, by kind."""
     DEATHS = "deaths"
     """Dead letters, on SQLite only. PostgreSQL counts dead-letter rows in the database."""
 

@@ -32,6 +32,7 @@ from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.health.records import HealthReport
 from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.unreachable import WakeupKind
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.gauges import Gauges
@@ -419,6 +420,12 @@ def _add_counters(page: _ExpositionBuilder, snapshot: Gauges, totals: Iterable[C
     )
     expired = sum(row.total for row in totals_by_kind[WorkerCounter.LEASES_EXPIRED])
     page.counter("redrive_leases_expired_total", "Attempts whose worker was lost", expired)
+    repairs = {row.detail: row.total for row in totals_by_kind[WorkerCounter.REPAIRS]}
+    page.counter(
+        "redrive_wakeup_repairs_total",
+        "Lost wake-ups that workers have repaired",
+        [({"kind": kind.value}, repairs.get(kind, 0)) for kind in WakeupKind],
+    )
     page.histogram(
         "redrive_attempt_duration_seconds",
         "Duration of attempts",

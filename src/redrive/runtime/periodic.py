@@ -27,6 +27,7 @@ from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.runtime.batch_watcher import BatchWatcher
 from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
+from redrive.runtime.wakeup_repairer import WakeupRepairer
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
@@ -94,6 +95,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FailureCounter(ledger, FAILURES_INTERVAL_S),
+        WakeupRepairer(ledger),
     ]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ import psycopg
 import pytest
 from tests.support.earlier_release import Release
 from tests.support.fair_support import JOB, LEASE, QueueHarness, tenants
+from tests.support.page_reads import measure
 from tests.support.raw_sql import execute
 from tests.support.reads_support import START, LedgerHarness, ledger_location, opened
 
@@ -21,7 +22,6 @@ from redrive import Redrive
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.domain.units import HOUR, MINUTE, SECOND
-from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.stats import startable, throttled
 
 pytestmark = pytest.mark.promise("blocked-flows-parked")
@@ -59,25 +59,6 @@ def throttle(queue: QueueHarness, limit: str, count: int = 1, depth: int = 4, ro
 def has_due_work(queue: QueueHarness, route: Any = JOB) -> bool:
     due_at = asyncio.run(queue.desk.ledger.next_due([route]))
     return due_at is not None and due_at <= queue.desk.now
-
-
-def measure(counter: str, action: Callable[[], object]) -> int:
-    """Return how much the ledger's statements in ``action`` add to one of PostgreSQL's table and index counters."""
-    query = f"""SELECT sum(pg_stat_get_xact_{counter}(oid))::int FROM pg_class
-                WHERE relnamespace = '{{schema}}'::regnamespace"""
-    rows, total = PsycopgTx.rows, 0
-
-    def counted_rows(tx: PsycopgTx, statement: str, params: Any = ()) -> Any:
-        nonlocal total
-        total -= rows(tx, query)[0][0]
-        result = rows(tx, statement, params)
-        total += rows(tx, query)[0][0]
-        return result
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(PsycopgTx, "rows", counted_rows)
-        action()
-    return total
 
 
 @pytest.mark.parametrize("limit", LIMITS)

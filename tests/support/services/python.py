@@ -365,6 +365,7 @@ def _main() -> None:
             os._exit(exit_status)
 
     try:
+        runpy.run_path(str(Path(__file__).parents[1] / "repairs.py"))["record_repairs"](os.getppid())
         _preload(sys.argv[2:])
     except Exception:
         server_socket.send(traceback.format_exc().encode())

@@ -18,6 +18,7 @@ from redrive.insight.health import wording
 from redrive.insight.health.activity import FleetActivity
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import ScopeWording, Wording
+from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
@@ -39,6 +40,7 @@ LONG_WAIT_US: Final = 30 * MINUTE
 """Time after which waiting for attempts that seem healthy, or in an overload, is an incident."""
 _STALL_US: Final = 3 * SECOND
 """Time that a consumer has to receive a replayed message before the wait is reported."""
+_MAX_WAKEUP_CHECKS: Final = 200
 INCIDENT, WARNING, INFO = BlockerSeverity
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
 
@@ -113,8 +115,13 @@ class CauseFinder:
     def examine(self, groups: Sequence[BacklogGroup]) -> Iterator[tuple[BacklogGroup, Cause]]:
         """Yield every reason that each group of unfinished deliveries is not running."""
         self.load_limits(scope for group in groups for scope in group.scopes)
+        restrictions = {group: [*self._of_destination(group), *self._of_limits(group)] for group in groups}
+        unreachable_seqs = self._find_unreachable([group for group in groups if not restrictions[group]])
         for group in groups:
-            causes = [*self._of_destination(group), *self._of_limits(group)]
+            causes = list(restrictions[group])
+            if group.seq in unreachable_seqs:
+                scope = CauseScope("handler", group.handler)
+                causes.append(self.of_lost_wakeup(scope, f"deliveries of handler {group.handler}", group.at))
             if group.condition == WaitCondition.HELD:
                 scope = CauseScope("tenant", group.tenant, group.tenant)
                 causes.append(Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group)))
@@ -130,6 +137,11 @@ class CauseFinder:
     def without_workers(self, since_at: int) -> Cause:
         """Return the cause for work that is due while no worker is running."""
         return Cause(BlockerCode.NO_WORKER, INCIDENT, CauseScope("all"), since_at, wording.no_worker)
+
+    def of_lost_wakeup(self, scope: CauseScope, subject: str, since_at: int) -> Cause:
+        """Return the cause for work that no worker will reach before its wake-up is repaired."""
+        severity = INCIDENT if self._now - since_at >= OVERDUE_US else WARNING
+        return Cause(BlockerCode.UNREACHABLE, severity, scope, since_at, partial(wording.unreachable, subject))
 
     def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
         """Return the cause for a sequence that the dead letter ``head`` stops."""
@@ -190,6 +202,13 @@ class CauseFinder:
             yield cause(BlockerCode.RATE, self.wording.rate, None, view.next_token_at)
         if view.full:
             yield cause(BlockerCode.CONCURRENCY, self.wording.concurrency, None, None)
+
+    def _find_unreachable(self, groups: Sequence[BacklogGroup]) -> set[int]:
+        """Return the examples that have lost their wake-up, among the groups that have waited longest."""
+        oldest = sorted(groups, key=lambda group: group.at)
+        due = [group.seq for group in oldest if group.condition == WaitCondition.DUE][:_MAX_WAKEUP_CHECKS]
+        blocked = [group.seq for group in oldest if group.condition == WaitCondition.BLOCKED][:_MAX_WAKEUP_CHECKS]
+        return unreachable.among_due(self._tx, self._now, due) | unreachable.among_blocked(self._tx, self._now, blocked)
 
     def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
         for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):

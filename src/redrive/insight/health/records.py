@@ -21,6 +21,8 @@ class BlockerCode(enum.StrEnum):
     """A dead letter stops its sequence."""
     SECRETS_EXPIRED = "secrets_expired"
     """A destination's signing secrets have all expired."""
+    UNREACHABLE = "unreachable"
+    """Work could continue, but its wake-up was lost and no worker has repaired that yet."""
     NOT_STARTING = "not_starting"
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"

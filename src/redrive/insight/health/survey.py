@@ -28,6 +28,7 @@ from redrive.insight.health.causes import (
 )
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
+from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays
@@ -83,6 +84,7 @@ def survey_health(
         survey.add_dead_letters()
         survey.add_background_work()
         survey.add_stuck_schedules()
+        survey.add_unreachable_batches()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
     return survey.blockers.report(limit, complete=is_complete, incidents_only=incidents_only)
@@ -278,6 +280,13 @@ class _Survey:
             scope = CauseScope("schedule", schedule.name, schedule.tenant)
             describe = partial(wording.stuck_schedule, schedule)
             self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
+
+    def add_unreachable_batches(self) -> None:
+        """Add the batches whose callbacks no worker will enqueue."""
+        for batch in unreachable.among_oldest_batches(self._tx, self._now):
+            if self._tenant in (None, batch.tenant):
+                scope = CauseScope("tenant", batch.tenant, batch.tenant)
+                self.blockers.add(self._finder.of_lost_wakeup(scope, f"batch {batch.subject}", batch.created_at), NONE)
 
     def add_overloads(self) -> None:
         due = [group for group in self.groups if group.is_due]

@@ -120,6 +120,11 @@ def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
     return Wording(summary, "check the logs of the workers and the relay, or start a new worker", _worker_for(group))
 
 
+def unreachable(subject: str) -> Wording:
+    remedy = "a worker of this release repairs that in about a minute; start one if none is running"
+    return Wording(f"{subject} cannot continue, because a wake-up was lost", remedy, worker_command(()))
+
+
 def _worker_for(group: BacklogGroup) -> str:
     return worker_command([group.pool] if group.pool else ())
 

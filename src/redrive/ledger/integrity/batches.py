@@ -25,14 +25,14 @@ def batch_problems(ledger: Ledger) -> Iterator[str]:
 def _check_page(after: int, tx: Tx) -> tuple[int | None, list[str]]:
     prefer_index_scans(tx)
     rows, problems = tx.rows(sql("batch_verify"), (after, _PAGE)), []
-    for _, raw_id, is_watched, can_wake, watches_member, foreign_count in rows:
+    for _, raw_id, is_watched, watches_member, foreign_count in rows:
         batch = batches.find_batch(tx, bytes(raw_id))
         assert batch is not None
         counts = batches.count_members(tx, batch.number)
         waiting, running, _, dead, cancelled = batches.summarize(counts)
         has_succeeded = batch.succeeded_at is not None
         violations = {
-            "is open, but no worker will examine it": batch.closed_at is None and not (can_wake and watches_member),
+            "watches a delivery that is not its member": not watches_member,
             "is closed, but still watches a member": batch.closed_at is not None and is_watched,
             "has a member of another tenant": foreign_count,
             "has a member without a delivery or an outcome": counts.get(batches.LOST),

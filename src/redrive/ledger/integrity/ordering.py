@@ -3,7 +3,6 @@
 - *overlap*: one delivery of a key runs at a time, and only the one that has the turn is claimable.
 - *order*: a sequence runs in the order accepted, and nothing overtakes the deliveries of a replay.
 - *queue*: a key's queue has its unfinished deliveries and blocking dead letters, and no others.
-- *stuck*: a key that nobody holds has been passed on, or has a wake-up.
 """
 
 from __future__ import annotations
@@ -44,7 +43,6 @@ class _Member(NamedTuple):
     queued_at: int
     disposition: int
     hold: int
-    is_blocked: bool
     generation: int
     started_at: int | None
     is_queued: int
@@ -91,11 +89,10 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
             )
     for key_id, *attempt in tx.rows(sql("verify_order_attempts"), (after, last)):
         attempts[key_id].append(_KeyAttempt(*attempt))
-    woken_ids = {row[0] for row in tx.rows(sql("verify_order_wakeups"), (after, last))}
     is_sqlite = tx.dialect == "sqlite"
     violations: list[OrderViolation] = []
     for key_id, by_seq in members.items():
-        violations += _check_turn(list(by_seq.values()), is_woken=key_id in woken_ids)
+        violations += _check_turn(list(by_seq.values()))
         # Times from before a clock repair cannot be compared with later ones.
         repaired_until = max((old_time for old_time, _ in times.repairs), default=-1)
         history = sorted(attempt for attempt in attempts[key_id] if attempt.started_at > repaired_until)
@@ -107,8 +104,8 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
     return last, violations
 
 
-def _check_turn(members: Sequence[_Member], *, is_woken: bool) -> Iterator[OrderViolation]:
-    """Check that only the key's holder can run, that the queue is complete, and that a free key has been passed on."""
+def _check_turn(members: Sequence[_Member]) -> Iterator[OrderViolation]:
+    """Check that only the key's holder can run, and that the queue is complete."""
     for member in members:
         is_unfinished = member.disposition <= Disposition.LEASED
         if is_unfinished and member.hold == HoldReason.NONE and not (member.has_turn and member.is_queued):
@@ -119,17 +116,6 @@ def _check_turn(members: Sequence[_Member], *, is_woken: bool) -> Iterator[Order
             yield member.violation("queue", "the delivery is missing from the queue")
         elif member.is_queued and not (belongs or (member.has_open_dead_letter and is_sequence(member.key_id))):
             yield member.violation("queue", "the delivery has finished, but is still in the queue")
-    queue = sorted((member for member in members if member.is_queued), key=lambda member: member.rank)
-    if is_woken or not queue or any(member.disposition == Disposition.LEASED for member in queue):
-        return
-    first = queue[0]
-    if is_sequence(first.key_id):
-        is_stuck = first.disposition == Disposition.WAITING and first.is_blocked and not first.is_in_other_queue
-    else:
-        holds = {member.hold for member in queue}
-        is_stuck = HoldReason.BLOCKED in holds and HoldReason.NONE not in holds
-    if is_stuck:
-        yield first.violation("stuck", "the delivery is blocked, although no other delivery has the turn")
 
 
 def _check_overlap(

@@ -44,6 +44,7 @@ The other rules are:
 - *clock*: no timestamp is in the future, unless an audited :func:`~redrive.ledger.integrity.clock_repair.repair_clock`
   explains it.
 - *batch*: each batch's state and callbacks agree with its members, and workers will examine every open batch.
+- *stuck*: no parked flow, lock or sequence has lost its wake-up.
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
 - *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
@@ -56,6 +57,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, Final
 
 from redrive.domain.envelope import payload_hash
@@ -69,6 +71,8 @@ from redrive.ledger.integrity.batches import batch_problems
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
+from redrive.ledger.lifecycle import unreachable
+from redrive.ledger.lifecycle.unreachable import WakeupKind
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import CLOCK_REPAIRED
@@ -213,6 +217,7 @@ def verify(
     key_id: int | None = -1
     while key_id is not None:
         key_id = ledger.read_sync(lambda tx, after=key_id: _check_keys(tx, after, chunk, problems))  # type: ignore[misc]
+    _check_wakeups(ledger, problems)
     _check_audit_log(ledger, problems)
     return IntegrityReport(checked, tuple(problems.problems), problems.total)
 
@@ -423,6 +428,17 @@ def _check_keys(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -> 
     for violation in violations:
         problems.add(*violation)
     return last
+
+
+def _check_wakeups(ledger: Ledger, problems: _ProblemCollector) -> None:
+    remedy = "its wake-up was lost; a running worker repairs that in about a minute"
+    for wakeup in chain.from_iterable(unreachable.scan(ledger)):
+        if wakeup.kind is WakeupKind.BATCH_WATCH:
+            problems.add(None, "batch", f"batch {wakeup.subject} is open, but {remedy}")
+        elif wakeup.kind is WakeupKind.TURN:
+            problems.add(wakeup.subject, "stuck", f"the delivery's lock or sequence is free, but {remedy}")
+        else:
+            problems.add(wakeup.subject, "stuck", f"the delivery was parked behind a limit, and {remedy}")
 
 
 def _duplicate_counts(tx: Tx) -> dict[str, int]:

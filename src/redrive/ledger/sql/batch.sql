@@ -297,12 +297,9 @@ DELETE FROM {schema}.batch_callback WHERE batch = $1::bigint
 DELETE FROM {schema}.batch WHERE batch = $1::bigint
 
 -- name: batch_verify
--- For the next batches: number, ID, whether it is watched, whether its watch is unarmed or will be signalled, whether
--- the watched delivery is a member or has ended (a successor takes its place), and the number of members that belong to
--- another tenant. $1 after $2 limit
+-- For the next batches: number, ID, whether it is watched, whether the watched delivery is a member or has ended (a
+-- successor takes its place), and the number of members that belong to another tenant. $1 after $2 limit
 SELECT b.batch, b.batch_id, w.batch IS NOT NULL,
-       coalesce(w.armed_seq, -1) <> w.seq
-       OR (SELECT s.disposition = 4 OR (s.disposition <= 1 AND s.is_watched = 1) FROM {schema}.delivery_state s WHERE s.seq = w.seq),
        coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) > 1
        OR EXISTS (SELECT 1 FROM {schema}.batch_member m WHERE m.seq = w.seq AND m.batch = b.batch),
        (SELECT count(*) FROM {schema}.batch_member m

@@ -143,7 +143,7 @@ SELECT DISTINCT key_id FROM (
 -- name: verify_order_members
 -- The deliveries of a range of keys, as integrity.ordering._Member. $1 after $2 to
 SELECT m.key_id, m.seq, m.name, m.place, m.blocks_when_dead, d.delivery_id, d.first_queued_at, s.disposition, s.hold,
-       s.blocked_at IS NOT NULL, s.generation, s.started_at,
+       s.generation, s.started_at,
        (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 = m.key_id),
        (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 <> m.key_id),
        (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open'),
@@ -158,7 +158,3 @@ SELECT m.key_id, a.started_at, a.ended_at, a.seq, a.generation,
        (SELECT g.redrive_item FROM {schema}.generation g WHERE g.seq = a.seq AND g.generation = a.generation)
 FROM {schema}.order_member m CROSS JOIN {schema}.attempt a
 WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND a.seq = m.seq AND a.fence > 0
-
--- name: verify_order_wakeups
--- $1 after $2 to
-SELECT DISTINCT key_id FROM {schema}.order_wakeup WHERE key_id > $1::bigint AND key_id <= $2::bigint

@@ -132,6 +132,7 @@ class DutyKind(enum.Enum):
     ALERTS = "sending alerts", DutyRole.RELAY, _alerts_due
     ERASURES = "erasing tenants", DutyRole.WORKER, _erasures_due, True
     RETENTION = "retention", DutyRole.RELAY
+    REPAIRS = "repairing lost wake-ups", DutyRole.RELAY
 
     def __init__(
         self,
