@@ -12,6 +12,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from tests.support.cli_rig import ok
 from tests.support.earlier_release import Release
 from tests.support.fair_support import JOB, LEASE, QueueHarness, tenants
 from tests.support.page_reads import measure
@@ -302,7 +303,9 @@ def test_resumed_task_runs_in_every_pool_and_priority(database: str, monkeypatch
 
 
 @pytest.mark.slow
-def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path: Path) -> None:
+@pytest.mark.full_except("waiting")
+@pytest.mark.parametrize("state", ["waiting", "expired"])
+def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path: Path, state: str) -> None:
     (tmp_path / "shop.py").write_text(REPORTS + "if os.path.exists('new'):\n    os.remove('new')\n    enqueue()\n")
     (tmp_path / "new").touch()
     release, worker = Release("0.7.0", database, tmp_path), ("worker", "--app", "shop:app", "--burst")
@@ -314,5 +317,12 @@ def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path
     assert execute(database, UNFINISHED) == [(6, 6)]
     with Redrive(database) as app:
         app.init()
+    if state == "expired":  # follow the changelog
+        with psycopg.connect(database) as conn:
+            conn.execute("SET session_replication_role = replica")
+            conn.execute("UPDATE redrive.delivery_state SET deadline_at = available_at + 1 WHERE parked")
+        release.run(*worker)
+        assert execute(database, "SELECT count(*) FROM redrive.dead_letter") == [(6,)]
+        ok("recover", "--handler", "report", "--category", "age", "--reason", "upgraded", "--yes", "--ledger", database)
     release.run(*worker)
     assert execute(database, UNFINISHED) == [(0, 0)]

@@ -95,7 +95,9 @@ def among_oldest_batches(tx: Tx, now: int) -> list[LostWakeup]:
 
 def _stalled_keys(tx: Tx, now: int, key_ids: Collection[int]) -> dict[int, int]:
     """Map each key that needs a review and has no wake-up to one of its deliveries."""
-    stalled = dict(tx.rows(sql("unreachable_keys"), (int_array(tx, key_ids), now, OFFER_US))) if key_ids else {}
+    if not key_ids:
+        return {}
+    stalled: dict[int, int] = dict(tx.rows(sql("unreachable_keys"), (int_array(tx, key_ids), now, OFFER_US)))
     for (key_id,) in tx.rows(sql("repair_woken_keys"), (int_array(tx, stalled),)) if stalled else ():
         del stalled[key_id]
     return stalled
