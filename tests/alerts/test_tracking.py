@@ -17,7 +17,8 @@ class Timeline:
 
     def run(self, seconds, blockers=(), *, complete=True, step=10):
         """Report the same blockers for a while, and return the notices."""
-        notices, grouped = [], group_incidents(report(self.now, blockers))
+        endpoint_ids = {incident.name for incident in blockers if incident.name.startswith("dst_")}
+        notices, grouped = [], group_incidents(report(self.now, blockers), endpoint_ids)
         for _ in range(seconds // step):
             self.now += step * SECOND
             for name in self.states.keys() | grouped.keys():
@@ -81,6 +82,13 @@ def test_churn_of_customer_endpoints_neither_spams_nor_delays_other_incidents(ti
         current.append(new)
         assert [notice["summary"] for notice in timeline.run(40, current)] == [new.summary]
     assert [notice["count"] for notice in timeline.run(40, current + endpoints(range(3, 3000)))] == [3000]
+
+
+def test_outage_of_many_tenants_destinations_does_not_hide_the_default_tenants(timeline):
+    outage = [blocker(f"jobs-{number}", "failing", "destination", f"customer-{number}") for number in range(150)]
+    assert len(timeline.run(120, outage)) == 1
+    crm = blocker("crm", "failing", "destination", "default")
+    assert [notice["summary"] for notice in timeline.run(40, [*outage, crm])] == [crm.summary]
 
 
 def test_stages_of_one_outage_are_one_alert(timeline):

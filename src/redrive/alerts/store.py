@@ -41,10 +41,18 @@ def _read_groups(tx: Tx) -> dict[str, _GroupRow]:
     return {row.name: row for row in map(_GroupRow._make, tx.rows(sql("alert_groups")))}
 
 
+def _find_endpoints(ledger: Ledger, report: HealthReport) -> set[str]:
+    """Return the IDs of a report's destinations that customers manage."""
+    destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
+    if not destinations:
+        return set()
+    return {row[0] for row in ledger.peek_sync(lambda tx: tx.rows(sql("alert_endpoints"), (json.dumps(destinations),)))}
+
+
 def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> None:
     """Update the groups from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
     rows, report = ledger.read_sync(lambda tx: (_read_groups(tx), survey(tx, ledger_now(tx, ledger.estimate()))))
-    grouped = group_incidents(report)
+    grouped = group_incidents(report, _find_endpoints(ledger, report))
 
     def save(tx: Tx, now: int, *, group: AlertGroup, previous: str, notice: AlertNotice | None) -> None:
         if tx.run(sql("alert_group_save"), (group.name, group.to_json(), previous)) and notice is not None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
@@ -32,6 +32,8 @@ _MAX_TRACKED: Final = 100
 _LEVELS: Final = {f"at least {count}": count for count in (20, 100, 500, 2500)}
 _ANY: Final = "any"
 _DESTINATIONS: Final = "destinations"
+_TENANT_DESTINATIONS: Final = "tenant destinations"
+"""Destinations that the team registered for tenants. There may be enough of them to hide the default tenant's."""
 _CUSTOMER_DESTINATIONS: Final = "customer destinations"
 _RECEIVER_FAULTS: Final = frozenset(
     {BlockerCode.FAILING, BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED, BlockerCode.DISABLED}
@@ -47,15 +49,18 @@ _ALWAYS_FOUND: Final = (
 """The causes that a survey finds even if it examines only part of the backlog."""
 
 
-def group_incidents(report: HealthReport) -> dict[str, dict[str, WorkBlocker]]:
-    """Return a report's incidents by group name and condition key."""
+def group_incidents(report: HealthReport, endpoints: Container[str] = ()) -> dict[str, dict[str, WorkBlocker]]:
+    """Return a report's incidents by group name and condition key. ``endpoints`` are customers' destinations."""
     groups: dict[str, dict[str, WorkBlocker]] = {}
     for blocker in report.blockers:
         if blocker.severity is not BlockerSeverity.INCIDENT:
             continue
         name, key = f"{blocker.code} {blocker.scope}", blocker.id
         if blocker.code in _RECEIVER_FAULTS and blocker.scope in ("destination", "credential"):
-            name = _DESTINATIONS if blocker.tenant in (None, DEFAULT_TENANT) else _CUSTOMER_DESTINATIONS
+            if blocker.name in endpoints:
+                name = _CUSTOMER_DESTINATIONS
+            else:
+                name = _DESTINATIONS if blocker.tenant in (None, DEFAULT_TENANT) else _TENANT_DESTINATIONS
             key = f"{blocker.scope} {blocker.name}"
         groups.setdefault(name, {}).setdefault(key, blocker)
     return groups

@@ -33,3 +33,7 @@ SET disposition = 1, attempt = attempt + 1, fence = fence + 1, leased_by = $3::i
     started_at = $2::bigint, stage = 0
 WHERE seq = $1::bigint AND disposition + 0 = 0 AND hold + 0 = 0 AND available_at <= $2::bigint AND deadline_at > $2::bigint
 RETURNING (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = $1::bigint)
+
+-- name: alert_endpoints
+-- The customers' endpoints among some destinations. $1 JSON object whose keys are the destination IDs
+SELECT destination_id FROM {schema}.managed_endpoint WHERE destination_id IN (SELECT key FROM json_each($1::text::json))
