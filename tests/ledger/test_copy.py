@@ -212,7 +212,11 @@ def test_second_ledger_copy_requires_a_source_made_writable_again_and_an_empty_t
         pytest.param("CREATE TABLE invoice (id)", "invoice", id="table"),
         pytest.param("INSERT INTO schema_migration VALUES (999, 'next', '', 0, 0)", "newer", id="version"),
         pytest.param("INSERT INTO maintenance VALUES (char(97, 0), 0)", "maintenance", id="nul"),
-        pytest.param("INSERT INTO breaker_window VALUES ('a', 0, 1 << 40, 0)", "breaker_window", id="overflow"),
+        pytest.param(
+            "INSERT INTO breaker_window (destination, from_at, succeeded, failed) VALUES ('a', 0, 1 << 40, 0)",
+            "breaker_window",
+            id="overflow",
+        ),
         pytest.param("UPDATE clock SET now = now + 3600000000", "--repair-clock", id="clock"),
     ],
 )

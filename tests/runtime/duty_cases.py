@@ -12,10 +12,14 @@ from tests.support.repairs import delete_wakeup_records
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import AddressPolicy, JobSpec, Permanent, Policy, Redrive, WorkerSettings
+from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
+from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.erasure.engine import TenantEraser
 from redrive.insight.failures import snapshot
+from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock, Sandbox
@@ -194,6 +198,16 @@ def statistics(scene):
     return scene.has("work_counter")
 
 
+def breakers(scene):
+    app = scene.open()
+    app.enqueue("unserved", key=1, destination="crm", policy=Policy(), allow_unknown=True)
+    report = WorkerReport(destinations=[DestinationTally("crm", 0, 50, None, scene.clock(), failed_types=["job"])])
+    for _ in range(2):
+        scene.pass_time("5s")
+        app.ledger.transact_sync(lambda tx, now: store_report(tx, now, 1, report, BreakerRules(open_us=10 * MINUTE)))
+    return scene.has("gate WHERE breaker = 1 AND probe_seq IS NOT NULL")
+
+
 def disabling(scene):
     app, hooks = scene.open(), scene.listen()
     app.destinations.add("crm", DestinationSettings(hooks.url("/crm"), ("order.*",), allow_http=True))
@@ -284,6 +298,7 @@ CASES = {
     DutyKind.REPLAYS: Case(replays, True),
     DutyKind.REAPING: Case(reaping, True, ()),
     DutyKind.STATISTICS: Case(statistics, True, ()),
+    DutyKind.BREAKERS: Case(breakers, False),
     DutyKind.DISABLING: Case(disabling, True),
     DutyKind.ENDPOINTS: Case(endpoints, False),
     DutyKind.HOLDS: Case(holds, False),

@@ -89,8 +89,8 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
     counts.record_attempt(lease(6, "busy"), RATE_LIMITED, 1)
     report = take_report(counts)
     assert report.destinations == [
-        DestinationTally("fine", 2, 0, 2, None, longest_us=1),
-        DestinationTally("poor", 2, 2, 2, 9, longest_us=1),
+        DestinationTally("fine", 2, 0, 2, None, longest_us=1, succeeded_types=("job",)),
+        DestinationTally("poor", 2, 2, 2, 9, longest_us=1, succeeded_types=("job",), failed_types=("job",)),
     ]
     assert report.attempts == 8
 
@@ -99,7 +99,9 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
 def test_worker_keeps_including_a_failing_destination_in_its_next_few_statistics_reports() -> None:
     counts = WorkerStatistics()
     counts.record_attempt(lease(1), SERVER_ERROR, 15_000_000)
-    assert take_report(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]
+    assert take_report(counts).destinations == [
+        DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000, failed_types=("job",))
+    ]
     for _ in range(tally.FOLLOW_UP_REPORTS):
         assert take_report(counts).destinations == [DestinationTally("d", 0, 0, None, None)]
     assert counts.drain_report() is None
@@ -113,7 +115,9 @@ def test_outcome_of_a_circuit_breaker_trial_request_triggers_an_immediate_statis
     assert not counts.urgent.is_set()
     counts.record_attempt(lease(2), DELIVERED, 1)
     assert counts.urgent.is_set()
-    assert DestinationTally("d", 1, 0, 2, None, longest_us=1) in take_report(counts).destinations
+    assert (
+        DestinationTally("d", 1, 0, 2, None, longest_us=1, succeeded_types=("job",)) in take_report(counts).destinations
+    )
 
 
 @pytest.mark.promise("breaker-told-at-once")

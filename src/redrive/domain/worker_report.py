@@ -34,6 +34,9 @@ class DestinationTally(NamedTuple):
     """Number of webhooks that were delivered. Unlike ``succeeded``, it excludes rejections such as 404."""
     unacknowledged: int = 0
     """Number of webhook attempts that failed because of the destination, including rejections and 429 responses."""
+    succeeded_types: Sequence[str] = ()
+    """The event types, or the handlers of jobs, that ``succeeded`` counts."""
+    failed_types: Sequence[str] = ()
 
 
 class EndTally(NamedTuple):

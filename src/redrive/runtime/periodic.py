@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.errors import ConfigError, RedriveError
+from redrive.ledger.maintenance.breaker_probes import choose_probes
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 ARCHIVE_INTERVAL_S: Final = 10.0
+BREAKERS_INTERVAL_S: Final = 10.0
 CLEANUP_INTERVAL_S: Final = 10.0
 AUTO_DISABLE_INTERVAL_S: Final = 10.0
 ENDPOINTS_TURN_S: Final = 5.0
@@ -87,6 +89,11 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         _Replays(ledger),
         FunctionDuty(DutyKind.REAPING, app.worker_settings.reap_s, host.reap),
         FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
+        FunctionDuty(
+            DutyKind.BREAKERS,
+            BREAKERS_INTERVAL_S,
+            in_thread(partial(choose_probes, ledger, app.worker_settings.breaker), reuse=True),
+        ),
         FunctionDuty(
             DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once, reuse=True)
         ),

@@ -38,6 +38,7 @@ DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
 LAST_PROBE_US: Final = 86_400_000_000
 BATCH_SIZE: Final = 100
+_PROBE_SAMPLE: Final = 1000
 _log = logging.getLogger("redrive.webhooks")
 Publish = Callable[..., object]
 """Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant, and optionally the
@@ -145,7 +146,7 @@ class AutoDisabler:
             if destination is None or destination.enabled or destination.probe_at is None or destination.probe_at > now:
                 return None
             would_reorder = tx.rows(sql("endpoint_would_reorder"), (row.destination_id,))
-            probe_rows = [] if would_reorder else tx.rows(sql("probe_pick"), (row.destination_id, now))
+            probe_rows = [] if would_reorder else _pick_probe(tx, now, row.destination_id)
             if not probe_rows:
                 # Having no delivery to probe with is not a failure, so do not back off.
                 tx.run(sql("destination_probe"), (row.destination_id, now + self._probe_us, None))
@@ -176,6 +177,15 @@ class AutoDisabler:
             _log.warning(
                 "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released
             )
+
+
+def _pick_probe(tx: Tx, now: int, destination_id: str) -> list[Row]:
+    """Lock at most one held delivery. Event types take turns, so that a broken one cannot keep the others held."""
+    oldest = tx.rows(sql("probe_pick"), (destination_id, now, 0))
+    if not oldest:
+        return []
+    ((seq,),) = tx.rows(sql("probe_next_type"), (destination_id, now, oldest[0][0], _PROBE_SAMPLE))
+    return tx.rows(sql("probe_pick"), (destination_id, now, seq)) or oldest
 
 
 def _staff_recipients(tx: Tx, tenant: str) -> list[str] | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -21,8 +21,8 @@ _STREAK_FAILURES: Final = (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
 """Failures that the circuit breaker ignores, but that extend a destination's failure streak."""
 _SNOOZED: Final = Flag.SNOOZED.value
 _RECEIVER_DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
-_GroupKey = tuple[str, str, int, str, str, int, bool]
-"""Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
+_GroupKey = tuple[str, str, int, str, str, int, bool, str | None]
+"""Grouping key: handler, destination, policy version, outcome kind, category, flags, no Retry-After, and event type."""
 
 
 class _Group(NamedTuple):
@@ -47,6 +47,8 @@ class _Health:
     longest_us: int = 0
     acknowledged: int = 0
     unacknowledged: int = 0
+    succeeded_types: set[str] = field(default_factory=set)
+    failed_types: set[str] = field(default_factory=set)
 
 
 class AttemptCounters:
@@ -75,6 +77,7 @@ class AttemptCounters:
             outcome.category._value_,
             outcome.flags._value_,
             not outcome.retry_after_us,
+            lease.event_type,
         )
         group = self._groups.get(group_key)
         if group is None:
@@ -88,7 +91,7 @@ class AttemptCounters:
     def destinations(self) -> list[DestinationTally]:
         """Return health statistics for each destination that had relevant outcomes."""
         health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
-        for (handler, destination, *_), (outcome, times) in self._groups.items():
+        for (handler, destination, *_, event_type), (outcome, times) in self._groups.items():
             is_healthy = health_signal(outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
             affects_streak = handler == WEBHOOK and (is_healthy is not None or outcome.category in _STREAK_FAILURES)
@@ -98,9 +101,11 @@ class AttemptCounters:
             last_started_at = max(map(itemgetter(1), times))
             if is_healthy is True:
                 health.succeeded += len(times)
+                health.succeeded_types.add(event_type or handler)
                 health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
             elif is_healthy is False:
                 health.failed += len(times)
+                health.failed_types.add(event_type or handler)
                 health.failed_started_at = max(health.failed_started_at, last_started_at)
             if outcome.category is Category.CREDENTIAL_REFUSED:
                 health.refused += len(times)
@@ -123,6 +128,8 @@ class AttemptCounters:
                 health.longest_us,
                 health.acknowledged,
                 health.unacknowledged,
+                tuple(sorted(health.succeeded_types)),
+                tuple(sorted(health.failed_types)),
             )
             for destination, health in health_by_destination.items()
         ]
@@ -131,7 +138,7 @@ class AttemptCounters:
         """Return each handler's attempt counts, durations and failure categories."""
         durations: defaultdict[str, list[int]] = defaultdict(list)
         failures: defaultdict[str, Counter[str]] = defaultdict(Counter)
-        for (handler, _, _, _, category, flags, _), (outcome, times) in self._groups.items():
+        for (handler, _, _, _, category, flags, _, _), (outcome, times) in self._groups.items():
             if not flags & _SNOOZED:
                 durations[handler] += map(itemgetter(0), times)
                 if outcome.kind not in SUCCESS:
@@ -159,7 +166,7 @@ class AttemptCounters:
         """
         tallies = []
         time_to_deadline: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
-        for (handler, destination, version, kind, category, flags, _), (outcome, times) in self._groups.items():
+        for (handler, destination, version, kind, category, flags, _, _), (outcome, times) in self._groups.items():
             durations_us = sorted(map(itemgetter(0), times))
             duplicates = len(durations_us) if flags & _RECEIVER_DUPLICATE else 0
             tallies.append(

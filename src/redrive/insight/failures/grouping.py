@@ -88,6 +88,8 @@ class Group:
         self.succeeded_at: int | None = None
         self.tested_at: int | None = None
         self.partial = False
+        self.only_other_types_succeed = False
+        """Whether the successes since a partial failure are all of event types that the group lacks."""
         self.state = FailureState.RETRYING
 
 
@@ -151,6 +153,15 @@ def count_by_tenant(counts: Iterable[FailureCount]) -> Counter[str]:
     return sizes
 
 
+def list_event_types(counts: Iterable[FailureCount]) -> list[str]:
+    """Return the event types of failed webhooks, the most frequent first."""
+    sizes = Counter[str]()
+    for count in counts:
+        if count.event_type is not None:
+            sizes[count.event_type] += count.waiting + count.dead
+    return sorted(sizes, key=lambda event_type: (-sizes[event_type], event_type))
+
+
 def assign_states(groups: Sequence[Group], now: int) -> None:
     """Set each group's state from its backlog and its evidence of successes."""
     unbroken = Counter[tuple[str, str]]()  # a subject's failures since its last success, whatever their causes
@@ -188,7 +199,7 @@ def _has_recovered(group: Group, now: int) -> bool:
     backlog = group.own
     if group.tested_at is not None:
         return True
-    if (group.succeeded_at or 0) <= backlog.last_at:
+    if (group.succeeded_at or 0) <= backlog.last_at or group.only_other_types_succeed:
         return False
     # The successes of other payloads say nothing about a job that was rejected, or that keeps its sequence waiting.
     is_isolated = backlog.failed < MIN_DELIVERIES

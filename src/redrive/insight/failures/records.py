@@ -89,6 +89,8 @@ class FailureGroup(Record):
     location: str | None = None
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
+    event_types: tuple[str, ...] = ()
+    """Up to ten event types of the failed webhooks, the most frequent first."""
     message: str | None = None
     """The example's redacted exception message, if it was stored."""
     stuck_reason: StuckReason | None = None

@@ -58,7 +58,7 @@ _LONGEST_RUN_US: Final = 60 * SECOND
 """Time for which other workers wait for a snapshot that is being computed."""
 _JOB: Final = "failures"
 _COUNT_JOB: Final = "failures.count"
-_REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.2", "destinations.1", "dead_letters.1"
+_REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.3", "destinations.1", "dead_letters.1"
 """The parts of a snapshot. Change the number with the format, since two releases can run side by side."""
 _STATES: Final = {state.value: state for state in FailureState}
 
@@ -246,6 +246,7 @@ def _decode_report(stored: dict[str, Any], limit: int) -> FailureReport:
             trend=FailureTrend(group["trend"]),
             stuck_reason=group["stuck_reason"] and StuckReason(group["stuck_reason"]),
             top_tenants=tuple(AffectedTenant(**tenant) for tenant in group["top_tenants"]),
+            event_types=tuple(group["event_types"]),
             series=tuple(group["series"]),
         )
         return FailureGroup(**decoded)

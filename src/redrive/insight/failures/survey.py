@@ -12,7 +12,15 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.insight.explanation import describe_failure
-from redrive.insight.failures.grouping import Group, assign_states, build_groups, count_by_tenant, trend_of
+from redrive.insight.failures.grouping import (
+    MIN_DELIVERIES,
+    Group,
+    assign_states,
+    build_groups,
+    count_by_tenant,
+    list_event_types,
+    trend_of,
+)
 from redrive.insight.failures.records import (
     AffectedTenant,
     DeadLetterTotal,
@@ -36,6 +44,8 @@ MAX_GROUPS: Final = 1_000
 MAX_DEAD_LETTER_TOTALS: Final = 100
 """Maximum number of handlers, of tenants and of destinations whose dead letters are totalled separately."""
 _TOP_TENANTS: Final = 5
+_TOP_EVENT_TYPES: Final = 10
+_NAMED_EVENT_TYPES: Final = 3
 _DELIVERY_BATCH: Final = 10_000
 _GROUP_BATCH: Final = 500
 _URGENCY: Final = {state: 0 if state.is_active else rank for rank, state in enumerate(FailureState)}
@@ -166,6 +176,8 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
                 ]
             group.succeeded_at = max(times) or None
             group.partial = max(times) >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
+            if kind is FailureKind.DESTINATION and group.partial and group.own.failed >= MIN_DELIVERIES:
+                group.only_other_types_succeed = _only_other_types_succeed(tx, group)
 
     for batch in _batches(groups, _GROUP_BATCH):
         read(partial(look_up, batch=batch))
@@ -181,6 +193,11 @@ def _succeeded_meanwhile(tx: Tx, group: Group, tenant: str | None) -> bool:
     else:
         handlers = failures.handlers_succeeding_near(tx, "handler", name, *period)
     return not handlers.isdisjoint(group.handlers)
+
+
+def _only_other_types_succeed(tx: Tx, group: Group) -> bool:
+    succeeding = failures.types_succeeding(tx, group.key.subject, group.own.seq, group.own.last_at)
+    return bool(succeeding) and succeeding.isdisjoint(list_event_types(group.own.counts))
 
 
 def _kind_and_state(group: Group | StuckTenant) -> tuple[FailureKind, FailureState]:
@@ -231,10 +248,13 @@ def _describe(
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
         example, message = examples.get(group.own.seq, ("", None))
+        event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
         cause = f"raised {error}" if error else describe_failure(category, status)
         if category == Category.OWN_FAULT and subject in unusable and unusable[subject].secrets_expired_at:
             cause = "has only expired signing secrets"
+        elif is_webhook and event_types:
+            cause += f" for {_name_event_types(event_types)}"
         return FailureGroup(
             id=_group_id(*(group.key if task else group.key[:-1])),
             kind=kind,
@@ -249,6 +269,7 @@ def _describe(
             error=error,
             location=location,
             task=task,
+            event_types=tuple(event_types[:_TOP_EVENT_TYPES]),
             message=message,
             waiting=backlog.waiting,
             dead=backlog.dead,
@@ -293,6 +314,11 @@ def _describe(
         )
 
     return tuple(describe(group) if isinstance(group, Group) else describe_stuck(group) for group in ranked)
+
+
+def _name_event_types(event_types: Sequence[str]) -> str:
+    unnamed = len(event_types) - _NAMED_EVENT_TYPES
+    return ", ".join(event_types[:_NAMED_EVENT_TYPES]) + (f" and {unnamed:,} more" if unnamed > 0 else "")
 
 
 def _group_id(*parts: str | int | None) -> str:

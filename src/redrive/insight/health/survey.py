@@ -236,7 +236,7 @@ class _Survey:
                 continue
             subject, failure = (
                 f"destination {name}{wording.of_tenant(tenant)}",
-                describe_failure(failed.category, failed.status),
+                group.cause if group else describe_failure(failed.category, failed.status),
             )
             command = group.recover_command if group else f"redrive recover --destination {destination}"
             severity = INCIDENT if scopes.isdisjoint(self._finder.pauses.keys()) else WARNING

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, evaluate_breaker
-from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.breaker_evidence import EXCUSE_US, BreakerEvidence
+from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.limits import adaptive_rate, gates
@@ -20,6 +21,13 @@ RETENTION_US: Final = 6 * 60 * MINUTE
 """Retention period of per-minute statistics."""
 SLOWEST_US: Final = 60 * MINUTE
 """Minimum retention period of circuit breaker windows, long enough to cover slow attempts."""
+
+
+class _Results(NamedTuple):
+    """A destination's recent results, from all workers."""
+
+    window: BreakerWindow
+    evidence: BreakerEvidence
 
 
 def store_report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
@@ -57,25 +65,25 @@ def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], 
     All workers' results for a destination count from its first failure on any worker. Healthy destinations, the common
     case, cause no writes.
     """
-    watched_names = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us,))}
+    watched_names = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us, EXCUSE_US))}
     # To avoid deadlocks, lock the windows in name order, then the gate rows in the same order as claims.
     relevant_tallies = sorted(
         (tally for tally in tallies if tally.failed or tally.destination in watched_names),
         key=lambda tally: tally.destination,
     )
-    windows = {
+    results = {
         tally.destination: _add_to_window(tx, now, tally, rules.window_start(now, tally.longest_us))
         for tally in relevant_tallies
     }
-    names_to_open = {name for name, window in windows.items() if _would_open(tx, now, name, window, rules)}
+    names_to_open = {name for name in results if _would_open(tx, now, name, results[name], rules)}
     rate_changes = adaptive_rate.compute_changes(tx, now, tallies)
-    gates.lock_rows(tx, [_gate(name) for name in windows], [*map(_gate, names_to_open), *rate_changes])
+    gates.lock_rows(tx, [_gate(name) for name in results], [*map(_gate, names_to_open), *rate_changes])
     adaptive_rate.apply(tx, now, rate_changes)
     return frozenset(
         tally.destination
         for tally in relevant_tallies
         if _update_breaker(
-            tx, now, tally, windows[tally.destination], rules, may_open=tally.destination in names_to_open
+            tx, now, tally, results[tally.destination], rules, may_open=tally.destination in names_to_open
         )
         is not Breaker.CLOSED
     )
@@ -85,32 +93,36 @@ def _gate(destination: str) -> Gate:
     return Gate(GateKind.DESTINATION, destination)
 
 
-def _add_to_window(tx: Tx, now: int, tally: DestinationTally, window_start: int) -> BreakerWindow:
+def _add_to_window(tx: Tx, now: int, tally: DestinationTally, window_start: int) -> _Results:
     """Add a worker's results to the counts that a destination's circuit breaker evaluates, and return the totals.
 
     Counts that began before ``window_start`` are reset first.
     """
     params = (tally.destination, now, window_start, tally.succeeded, tally.failed)
-    since, succeeded, failed = tx.rows(sql("breaker_window_add"), params)[0]
-    return BreakerWindow(succeeded, failed, since)
+    since, succeeded, failed, evidence_json = tx.rows(sql("breaker_window_add"), params)[0]
+    evidence = BreakerEvidence.from_json(evidence_json)
+    evidence.observe(now, tally.succeeded_types, tally.failed_types)
+    return _Results(BreakerWindow(succeeded, failed, since), evidence)
 
 
-def _would_open(tx: Tx, now: int, destination: str, window: BreakerWindow, rules: BreakerRules) -> bool:
-    """Return whether the recent attempt results in ``window`` would open a destination's closed circuit breaker.
+def _would_open(tx: Tx, now: int, destination: str, results: _Results, rules: BreakerRules) -> bool:
+    """Return whether the recent ``results`` would open a destination's closed circuit breaker.
 
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
     held, and it is probed later.
     """
-    if evaluate_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
+    window, evidence = results
+    if evidence.is_excused(now) or evaluate_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
     row = destinations.find(tx, destination)
     return row is None or bool(row.enabled)
 
 
 def _update_breaker(
-    tx: Tx, now: int, tally: DestinationTally, window: BreakerWindow, rules: BreakerRules, *, may_open: bool
+    tx: Tx, now: int, tally: DestinationTally, results: _Results, rules: BreakerRules, *, may_open: bool
 ) -> Breaker:
     """Apply a worker's results to a destination's circuit breaker and return the new state."""
+    window, evidence = results
     rows = tx.rows(sql("breaker_find"), (tally.destination,))
     state = BreakerState()
     if rows:
@@ -119,10 +131,16 @@ def _update_breaker(
     trial_times = LatestAttempts(tally.succeeded_started_at, tally.failed_started_at)
     transition = evaluate_breaker(rules, now, state, window, trial_times)
     if transition is None or (state.breaker is Breaker.CLOSED and not may_open):
+        if state.breaker is Breaker.CLOSED and not evidence.is_excused(now):
+            evidence.forget_before(window.since if window.failed else FOREVER)
+        tx.post(sql("breaker_evidence_set"), (tally.destination, now, evidence.to_json()))
         return state.breaker
+    transition = evidence.apply(now, transition)
     since = None if transition.breaker is Breaker.CLOSED else now
     tx.rows(sql("breaker_set"), (tally.destination, int(transition.breaker), since, transition.until, transition.opens))
     tx.run(sql("breaker_window_drop"), (tally.destination,))
+    if evidence.failing:
+        tx.post(sql("breaker_evidence_set"), (tally.destination, now, evidence.to_json()))
     reason = (
         f"{transition.why}: {describe_rejected_credential(tx, tally.destination)}"
         if tally.refused and transition.breaker is Breaker.OPEN

@@ -179,9 +179,9 @@ UPDATE {schema}.destination SET announced_at = $2::bigint WHERE destination_id =
 UPDATE {schema}.destination SET probe_at = $2::bigint, probe_seq = $3::bigint WHERE destination_id = $1::text
 
 -- name: probe_pick (postgres)
--- The oldest due delivery that is held for a disabled destination. $1 destination $2 now
+-- The oldest due delivery that is held for a disabled destination. $1 destination $2 now $3 lowest seq
 SELECT s.seq, s.generation, s.fence
-FROM (SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.handler = 'webhook'
+FROM (SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.handler = 'webhook' AND d.seq >= $3::bigint
       ORDER BY d.destination, d.seq OFFSET 0) d
 CROSS JOIN LATERAL (SELECT s.seq, s.generation, s.fence FROM {schema}.delivery_state s
                     WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = 1
@@ -193,8 +193,24 @@ LIMIT 1
 SELECT s.seq, s.generation, s.fence
 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
 WHERE d.destination = ?1 AND d.handler = 'webhook' AND s.disposition = 0 AND s.hold = 1 AND s.available_at <= ?2
-  AND s.deadline_at > ?2 AND s.blocked_at IS NULL
+  AND s.deadline_at > ?2 AND s.blocked_at IS NULL AND d.seq >= ?3
 ORDER BY d.seq LIMIT 1
+
+-- name: probe_next_type
+-- The oldest possible probe of the event type that has gone longest without an attempt, among a disabled destination's
+-- first possible probe and its newest deliveries. $1 destination $2 now $3 seq of that probe $4 deliveries to read
+WITH sample AS MATERIALIZED (
+  SELECT (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq) AS event_type,
+         (SELECT max(a.started_at) FROM {schema}.attempt a WHERE a.seq = d.seq) AS attempted_at,
+         (SELECT s.seq FROM {schema}.delivery_state s
+          WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = 1 AND s.available_at <= $2::bigint
+            AND s.deadline_at > $2::bigint AND s.blocked_at IS NULL) AS seq
+  FROM (SELECT * FROM (SELECT seq, event_seq FROM {schema}.delivery WHERE destination BETWEEN $1::text AND $1::text
+                       ORDER BY destination DESC, seq DESC LIMIT $4::bigint) AS newest
+        UNION ALL
+        SELECT seq, event_seq FROM {schema}.delivery WHERE seq = $3::bigint) AS d
+)
+SELECT min(seq) FROM sample GROUP BY event_type HAVING count(seq) > 0 ORDER BY coalesce(max(attempted_at), 0), 1 LIMIT 1
 
 -- name: destination_tried
 -- Clear a finished trial delivery. Changes nothing unless it is the destination's current trial. $1 destination $2 seq

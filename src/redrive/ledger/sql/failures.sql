@@ -103,6 +103,7 @@ WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
          CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
+         (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq) AS event_type,
          coalesce((SELECT f.ended_at FROM {schema}.attempt f WHERE f.seq = s.seq AND f.category = a.category
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN $2::bigint
@@ -127,7 +128,7 @@ WITH failed AS MATERIALIZED (
   LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope FROM {schema}.dead_letter l
                      WHERE s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation
                        AND l.state || '' = 'open' OFFSET 0) l ON true
-  CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at FROM {schema}.delivery d
+  CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.event_seq FROM {schema}.delivery d
                       WHERE d.seq = s.seq OFFSET 0) d
   LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = s.seq ORDER BY a.fence DESC LIMIT 1) a ON true
   WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)
@@ -144,15 +145,16 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked)::bigint, task
+       sum(blocked)::bigint, task, event_type
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
-GROUP BY handler, destination, tenant, category, status, error, location, task
+GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
 -- name: failures_count (sqlite)
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
          CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
+         (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq) AS event_type,
          coalesce((SELECT f.ended_at FROM attempt f WHERE f.seq = s.seq AND f.category = a.category
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN ?2
@@ -190,9 +192,9 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked), task
+       sum(blocked), task, event_type
 FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
-GROUP BY handler, destination, tenant, category, status, error, location, task
+GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
 -- name: failures_examples (postgres)
 -- The ID and last exception message of each delivery. $1 JSON array of seqs
@@ -298,6 +300,23 @@ SELECT DISTINCT n.handler FROM (
 ) AS n
 WHERE (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
        WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN ?4 AND ?5
+
+-- name: failures_succeeding_types (postgres)
+-- The event types that succeeded after a time, among a destination's last deliveries up to a seq.
+-- $1 destination $2 seq $3 deliveries $4 after
+SELECT DISTINCT (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = n.event_seq)
+FROM (SELECT seq, event_seq FROM {schema}.delivery
+      WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, $2::bigint)
+      ORDER BY destination DESC, seq DESC LIMIT $3::bigint) AS n
+WHERE (SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) > $4::bigint
+
+-- name: failures_succeeding_types (sqlite)
+SELECT DISTINCT (SELECT e.event_type FROM event e WHERE e.event_seq = n.event_seq)
+FROM (SELECT seq, event_seq FROM delivery INDEXED BY delivery_by_destination
+      WHERE destination = ?1 AND seq <= ?2 ORDER BY seq DESC LIMIT ?3) AS n
+WHERE (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) > ?4
 
 -- name: failures_nearby_tenant (postgres)
 -- The handlers that succeeded within a period, among a tenant's deliveries on both sides of a seq.

@@ -150,7 +150,8 @@ WHERE kind = $1::smallint AND name = $2::text AND blocked_until > $3::bigint
 
 -- name: gates_set_back (sqlite)
 -- After a clock repair, refill token buckets and end block and circuit breaker waits. ?1 now
-UPDATE gate SET tat_ns = min(tat_ns, ?1 * 1000), blocked_until = min(blocked_until, ?1), breaker_until = min(breaker_until, ?1)
+UPDATE gate SET tat_ns = min(tat_ns, ?1 * 1000), blocked_until = min(blocked_until, ?1), breaker_until = min(breaker_until, ?1),
+                probe_deadline = NULL
 
 -- name: cleanup_due (postgres)
 -- Whether cleanup has work: an ended pause to process, an unused gate row, expired history, or many per-session

@@ -85,6 +85,8 @@ class _Flow:
 
     share: int
     flow: int
+    route: int | None = None
+    """None for a delivery that must run in an isolated process."""
     several: bool = False
     """Whether the tenant has other flows."""
     judged: bool = False
@@ -406,7 +408,7 @@ class FairSelection:
     def _candidate(self, line: Line, share: int, flow: int) -> _Flow:
         """Return this claim's state for one queue (``flow``) of a tenant (``share``), creating it on first use."""
         key = (*line, share, flow)
-        return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
+        return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow, line[0]))
 
     def _scan_all_flows(self, line: Line, target: int) -> None:
         """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped.
@@ -514,9 +516,11 @@ class FairSelection:
             return 0
         selected_seqs = flow.seqs[:limit]
         if flow.limiting:
-            allowed = self.limits.allowed_count(flow.limiting, len(selected_seqs))
-            flow.denied = allowed < len(selected_seqs)
-            selected_seqs = selected_seqs[:allowed]
+            wanted = len(selected_seqs)
+            selected_seqs = selected_seqs[: self.limits.allowed_count(flow.limiting, wanted)]
+            if len(selected_seqs) == 1 and flow.route is not None:
+                selected_seqs = self.limits.choose_probe(flow.limiting, flow.route, flow.flow, selected_seqs)
+            flow.denied = len(selected_seqs) < wanted
             self.limits.consume(flow.limiting, selected_seqs)
         count = len(selected_seqs)
         flow.seqs, flow.read, flow.taken = flow.seqs[count:], flow.read - count, flow.taken + count

@@ -113,6 +113,23 @@ class ClaimLimits:
                     self._mark_exhausted(gate, allowed)
         return allowed
 
+    def choose_probe(self, limiting: Sequence[GateRow], route: int, flow: int, seqs: Sequence[int]) -> Sequence[int]:
+        """Return the deliveries to lease from a flow whose limits allow ``seqs``.
+
+        If an open circuit breaker has chosen its probe, that delivery replaces them, and its other flows get nothing.
+        """
+        for gate in limiting:
+            params = (gate.gate, self._now)
+            if gate.breaker == Breaker.OPEN and (rows := self._tx.rows(sql("breaker_probe_chosen"), params)):
+                seq, probe_route, probe_flow = rows[0]
+                if (probe_route, probe_flow) == (route, flow):
+                    self._tx.run(sql("breaker_probe_ready"), (seq,))
+                    return [seq]
+                self._tx.run(sql("breaker_probe_await"), params)
+                self._mark_exhausted(gate, 0)
+                return []
+        return seqs
+
     def consume(self, limiting: Sequence[GateRow], seqs: Sequence[int]) -> None:
         """Count selected deliveries against their limits."""
         self._selected += [(seq, limiting) for seq in seqs]

@@ -30,6 +30,7 @@ _REPLAYED: Final = 50
 """Number of deliveries of each recent replay that are searched for successes."""
 _NEARBY: Final = {"destination": 10, "tenant": 100, "handler": 1_000}
 """Number of deliveries on each side of a failed one that are searched for successes. Handlers have no index."""
+_TYPE_SAMPLE: Final = 50
 _REPORT_DELAY_US: Final = 2 * SECOND
 """Time by which a worker's report can follow the success that it counts."""
 
@@ -63,6 +64,7 @@ class FailureCount(NamedTuple):
     """Number of deliveries that wait behind these in their sequences, up to 10,000 for each sequence."""
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
+    event_type: str | None = None
 
 
 class Success(NamedTuple):
@@ -114,7 +116,10 @@ def dead_seqs(tx: Tx, tenant: str | None, limit: int) -> list[int]:
 def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
     rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
-    return [FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task)) for *row, blocked, task in rows]
+    return [
+        FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task, event_type))
+        for *row, blocked, task, event_type in rows
+    ]
 
 
 def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:
@@ -162,6 +167,15 @@ def handlers_succeeding_near(
 ) -> set[str]:
     """Return the handlers that succeeded in a period, among a scope's deliveries enqueued around ``seq``."""
     return {row[0] for row in tx.rows(sql(f"failures_nearby_{scope}"), (name, seq, _NEARBY[scope], since, until))}
+
+
+def types_succeeding(tx: Tx, destination: str, seq: int, after: int) -> set[str]:
+    """Return the event types that succeeded after a time, among the newest deliveries and near ``seq``."""
+    return {
+        event_type
+        for last_seq in (seq, 2**63 - 1)
+        for (event_type,) in tx.rows(sql("failures_succeeding_types"), (destination, last_seq, _TYPE_SAMPLE, after))
+    }
 
 
 def versioned_workers(tx: Tx, now: int) -> list[VersionedWorker]:

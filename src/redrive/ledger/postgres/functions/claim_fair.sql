@@ -280,6 +280,7 @@ DECLARE
   gate   bigint;
   places tid[];
   seqs   bigint[];
+  probe  record;
 BEGIN
   FOREACH gate IN ARRAY coalesce(string_to_array(limits, ',')::bigint[], '{}') LOOP
     IF c.gate_rooms[array_position(c.gates, gate)] < amount THEN
@@ -287,6 +288,13 @@ BEGIN
       amount := c.gate_rooms[array_position(c.gates, gate)];
     END IF;
   END LOOP;
+  IF amount > 0 AND strpos(limits, '+') > 0 THEN
+    probe := {schema}.select_probe_1(c, of_route, of_flow, limits);
+    IF probe.is_chosen THEN
+      c := probe.c;
+      RETURN;
+    END IF;
+  END IF;
   IF amount > 0 THEN
     IF c.gated THEN
       PERFORM {schema}.unpark_quotas_2(of_route, of_lane, ARRAY[of_share], ARRAY[of_flow], ARRAY[amount], c.now_us);
@@ -304,6 +312,37 @@ BEGIN
   END IF;
 END
 $$;
+
+-- Select the probe that a flow's open circuit breaker has chosen, if it belongs to this flow. Otherwise the flow waits.
+-- is_chosen is false if the choice no longer applies, so that any delivery can be the probe.
+CREATE OR REPLACE FUNCTION {schema}.select_probe_1(INOUT c {schema}.claim, of_route bigint, of_flow bigint, limits text,
+                                                   OUT is_chosen boolean)
+LANGUAGE plpgsql AS $$
+DECLARE
+  of_gate constant bigint := substring(limits FROM '[+]([0-9]+)');
+  now_us  constant bigint := c.now_us;
+  probe   record;
+  ready   record;
+BEGIN
+  SELECT * INTO probe FROM ({statement breaker_probe_chosen(of_gate, now_us)}) p;
+  is_chosen := FOUND;
+  IF probe.route = of_route AND probe.flow = of_flow THEN
+    PERFORM FROM ({statement breaker_probe_chosen(of_gate, now_us)} FOR UPDATE OF s SKIP LOCKED) p;
+    IF FOUND THEN
+      UPDATE {schema}.delivery_state s SET stage = 0, parked = CASE WHEN s.parked IS NOT NULL THEN false END
+      WHERE s.seq = probe.seq RETURNING s.ctid AS place, s.lane, s.share INTO ready;
+      PERFORM {schema}.unpark_quotas_2(of_route, ready.lane, ARRAY[ready.share], ARRAY[of_flow], ARRAY[1], now_us);
+      c := {schema}.add_selected_1(c, ARRAY[ready.place], ARRAY[probe.seq], limits);
+      RETURN;
+    END IF;
+  END IF;
+  IF is_chosen THEN
+    {statement breaker_probe_await(of_gate, now_us)};
+    c.exhausted := c.exhausted || of_gate;
+  END IF;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.select_probe_1 TO PUBLIC;   -- see claim_parking.sql
 
 -- Lease the rows selected so far, because this route and lane will be searched again.
 CREATE OR REPLACE FUNCTION {schema}.lease_early_1(INOUT c {schema}.claim, of_route bigint, of_lane int)

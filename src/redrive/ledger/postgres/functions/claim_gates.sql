@@ -21,7 +21,7 @@ $$;
 -- Return each flow's limits, tenant weight and state, based on its first delivery. The states are:
 --
 --   0  unrestricted
---   1  limited by the gates listed in limits
+--   1  limited by the gates listed in limits; a plus sign marks an open circuit breaker that has chosen its probe
 --   2  blocked until opens, or excluded by exclude_1
 --   3  empty; skipped, because a delivery arriving during the claim would bypass the limit check
 --
@@ -50,7 +50,8 @@ BEGIN
                       WHEN g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL OR g.breaker > 0 THEN 1
                       ELSE 0 END) END AS state,
            max(CASE WHEN g.kind = 3 THEN g.weight END) AS weight,
-           string_agg(g.gate::text, ',' ORDER BY g.gate)
+           string_agg(CASE WHEN g.breaker = 1 AND g.probe_seq IS NOT NULL THEN '+' ELSE '' END || g.gate::text, ','
+                      ORDER BY g.gate)
              FILTER (WHERE g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL OR g.breaker > 0) AS limits,
            max(greatest(CASE WHEN g.paused_until > now_us THEN g.paused_until ELSE 0 END,
                         CASE WHEN g.blocked_until > now_us THEN g.blocked_until ELSE 0 END,

@@ -1,0 +1,118 @@
+"""The search for the next probe of each open circuit breaker, among its destination's waiting deliveries.
+
+No index has the work type, so each open period reads the destination's deliveries from the newest, a page at a time,
+and then only new ones. The choice is a hint: without one, a claim sends the next delivery in line.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from typing import Final, NamedTuple
+
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.breaker_evidence import BreakerEvidence, ProbeCandidate
+from redrive.domain.gates import FOREVER, Breaker
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tx import Tx
+
+PAGE_SIZE = 1000
+"""Number of new deliveries, and of older ones, that one search reads."""
+_MAX_SEARCHES: Final = 500
+_MAX_SEQ: Final = 2**63 - 1
+
+
+class _Delivery(NamedTuple):
+    seq: int
+    work_type: str | None
+    """None unless the delivery is waiting."""
+    is_retry: bool
+    is_claimable: bool
+    due_at: int
+
+
+@dataclass(slots=True)
+class _Cursor:
+    newest_seq: int = 0
+    unread: list[tuple[int, int]] = field(default_factory=list)
+    """The ranges of older seqs that remain to be read. A range ends at a page without waiting deliveries."""
+    restart_at: int = FOREVER
+    """When the first delayed delivery of an untried type is due."""
+
+
+def choose_probes(ledger: Ledger, rules: BreakerRules, stop: threading.Event) -> bool:
+    """Continue the search of each open breaker that has unread deliveries. Return whether a probe was brought forward.
+
+    Blocks, and is safe to run concurrently.
+    """
+    params = (ledger.estimate(), _MAX_SEARCHES)
+    has_advanced = False
+    for destination, searched_seq in ledger.peek_sync(lambda tx: tx.rows(sql("breaker_searches_due"), params)):
+        if stop.is_set():
+            break
+        has_advanced |= ledger.transact_sync(partial(_search, rules, destination, searched_seq))
+    return has_advanced
+
+
+def _search(rules: BreakerRules, destination: str, searched_seq: int, tx: Tx, now: int) -> bool:
+    prefer_index_scans(tx, sort=False)
+    rows = tx.rows(sql("breaker_search_lock"), (destination, searched_seq))
+    if not rows:
+        return False
+    ((evidence_json, cursor_json),) = rows
+    evidence, cursor = BreakerEvidence.from_json(evidence_json), _Cursor(**json.loads(cursor_json or "{}"))
+    if cursor.restart_at <= now:
+        searched_seq, cursor = 0, _Cursor()
+    # New deliveries are read twice, in case one had not committed, or had not been given its turn in a sequence.
+    next_searched_seq = cursor.newest_seq
+    candidates = []
+    for delivery in _read_pages(tx, now, destination, searched_seq, cursor):
+        if delivery.work_type is not None:
+            candidate = ProbeCandidate(delivery.seq, delivery.work_type, bool(delivery.is_retry))
+            if delivery.is_claimable:
+                candidates.append(candidate)
+            elif delivery.due_at > now and evidence.is_untried(candidate):
+                cursor.restart_at = min(cursor.restart_at, delivery.due_at)
+    has_advanced = _offer(tx, now, rules, destination, evidence, candidates)
+    search_at = now if cursor.unread else cursor.restart_at
+    tx.run(
+        sql("breaker_search_set"),
+        (destination, evidence.to_json(), json.dumps(asdict(cursor)), next_searched_seq, search_at),
+    )
+    return has_advanced
+
+
+def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _Cursor) -> list[_Delivery]:
+    """Read the newest deliveries after ``searched_seq`` and the next page of older ones, and move the cursor."""
+
+    def read(above: int, below: int, unread_above: int) -> list[_Delivery]:
+        rows = tx.rows(sql("breaker_search_page"), (destination, above, below, PAGE_SIZE, now))
+        page = sorted(map(_Delivery._make, rows))
+        if len(page) == PAGE_SIZE and page[0].seq > unread_above and any(delivery.work_type for delivery in page):
+            cursor.unread.append((unread_above, page[0].seq))
+        return page
+
+    deliveries = read(searched_seq, _MAX_SEQ, cursor.newest_seq)
+    cursor.newest_seq = deliveries[-1].seq if deliveries else searched_seq
+    if cursor.unread:
+        above, below = cursor.unread.pop()
+        deliveries += read(above, below, above)
+    return deliveries
+
+
+def _offer(
+    tx: Tx, now: int, rules: BreakerRules, destination: str, evidence: BreakerEvidence, candidates: list[ProbeCandidate]
+) -> bool:
+    """Store the best candidate for claims, unless the probe has started. Return whether it was brought forward."""
+    for breaker, opened_at, probe_at, _ in tx.rows(sql("breaker_find"), (destination,)):
+        if breaker == Breaker.OPEN:
+            previous = evidence.probe
+            evidence.choose_probe(candidates)
+            if evidence.probe is not None and evidence.probe != previous:
+                early_at = evidence.advance_probe(rules, now, opened_at, probe_at)
+                tx.run(sql("breaker_probe_choose"), (destination, evidence.probe.seq, early_at))
+                return bool(early_at < probe_at)
+    return False
