@@ -14,12 +14,12 @@ class Comparison:
         self.ids: dict[Job | Batch | Replay, str] = {}
         self.deletable: set[Job | Batch] = set()
         """The jobs and batches that ledger retention may have deleted."""
-        self._jobs: dict[str, Job] = {}
+        self.jobs: dict[str, Job] = {}
 
     def bind(self, job: Job, delivery_id: str) -> None:
         """Record a job's ID. Each job has one delivery, and each delivery one job."""
         assert self.ids.setdefault(job, delivery_id) == delivery_id, f"{job} has a second delivery"
-        assert self._jobs.setdefault(delivery_id, job) is job, f"{job} was merged into {self._jobs[delivery_id]}"
+        assert self.jobs.setdefault(delivery_id, job) is job, f"{job} was merged into {self.jobs[delivery_id]}"
 
     def check_states(self) -> None:
         states = self._worker.read_states()
@@ -30,13 +30,13 @@ class Comparison:
 
     def check_listing(self) -> None:
         for view in self._app.operations.search(limit=1000).items:
-            job = self._jobs[view.id]
+            job = self.jobs[view.id]
             actual = view.disposition, view.tenant, view.handler, view.lock, view.sequence
             expected = job.state, job.request.tenant, job.request.handler, job.request.lock, job.request.sequence
             assert actual == expected, f"{job} is {actual}, not {expected}"
 
     def check_start(self, call: HandlerCall) -> Job:
-        job = self._jobs[call.delivery_id]
+        job = self.jobs[call.delivery_id]
         self._model.observe_start(job)
         assert call.payload == job.payload, f"{job} got the payload {call.payload!r}, not {job.payload!r}"
         batches = [batch for batch in self._model.batches if batch is job.callback_of or job in batch.members]
@@ -65,7 +65,7 @@ class Comparison:
                 if callback.name in batch.callbacks:
                     self.bind(batch.callbacks[callback.name], callback.delivery)
                 elif callback.delivery:
-                    other = callbacks.get(callback.delivery) or self._jobs.get(callback.delivery)
+                    other = callbacks.get(callback.delivery) or self.jobs.get(callback.delivery)
                     assert not other, f"{callback.name} of {batch} was merged into {other}"
                     callbacks[callback.delivery] = batch, callback.name
         return callbacks, closed
@@ -91,7 +91,7 @@ class Comparison:
 
     def _read_items(self, replay_id: str) -> dict[Job, str]:
         items, _ = self._app.plans.items(replay_id, limit=1000)
-        return {self._jobs[item.delivery]: item.state for item in items if item.delivery}
+        return {self.jobs[item.delivery]: item.state for item in items if item.delivery}
 
     def check_replays(self) -> None:
         for replay in self._model.replays:
@@ -117,8 +117,8 @@ class Comparison:
             if call.delivery_id in callbacks:
                 self.bind(model.observe_callback(*callbacks[call.delivery_id]), call.delivery_id)
                 model.jobs[-1].not_before_s = 0
-            elif self._jobs[call.delivery_id].state == "dead":
-                model.observe_requeue(self._jobs[call.delivery_id])
+            elif self.jobs[call.delivery_id].state == "dead":
+                model.observe_requeue(self.jobs[call.delivery_id])
             model.finish(self.check_start(call), "success")
             model.settle_batches()
         self.check_replays()

@@ -11,14 +11,14 @@ from typing import TypeVar
 
 import pytest
 from tests.state_machine.comparison import Comparison
-from tests.state_machine.model import Job, Model, Replay, Request
-from tests.state_machine.system import HANDLERS, LEASE_S, OUTAGE_S, SteppedWorker, register_handlers, to_spec
+from tests.state_machine.model import Job, Model, Replay, Request, Scope
+from tests.state_machine.system import HANDLERS, LEASE_S, OUTAGE_S, SteppedWorker, register_handlers, to_gate, to_spec
 from tests.support.duties import run_duties
 from tests.support.reads_support import OK
 
 from redrive import Conflict, InvalidInput, RetentionRules
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.gates import Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
@@ -43,10 +43,13 @@ class NotApplicable(Exception):
 class Machine:
     """One seed's history. The seed also chooses the frequency of each step and option, so rare states occur."""
 
+    worker_class = SteppedWorker
+    key_tables: tuple[str, ...] = ("order_queue", "order_turn")
+
     def __init__(self, sandbox: Sandbox, seed: int) -> None:
         self.sandbox, self.app, self.random = sandbox, sandbox.app, random.Random(seed)
         self.calls = register_handlers(self.app)
-        self.worker = SteppedWorker(sandbox)
+        self.worker = self.worker_class(sandbox)
         self.model = Model()
         self.comparison = Comparison(self.app, self.worker, self.model)
         self.ids = self.comparison.ids
@@ -58,8 +61,15 @@ class Machine:
         self.odds = {option: self.random.choice([0.2, 0.5, 0.8]) for option in options}
 
     def run(self, step_count: int) -> None:
+        try:
+            self._run(step_count)
+        except BaseException as error:  # includes pytest's failures and timeouts
+            error.add_note("\n".join(f"{number:3} {step}" for number, step in enumerate(self.history, 1)))
+            raise
+
+    def _run(self, step_count: int) -> None:
         weights = self._choose_weights()
-        while len(self.history) < step_count:
+        while len(self.history) < step_count or self._needs_more_steps():
             (step,) = self.random.choices(list(weights), list(weights.values()))
             self.history.append(step.__name__)
             try:
@@ -72,6 +82,9 @@ class Machine:
         for step in (self.verify, self.start_everything, self.drain, self.verify):
             self.history.append(step.__name__)
             step()
+
+    def _needs_more_steps(self) -> bool:
+        return False
 
     def _choose_weights(self) -> dict[Callable[[], None], float]:
         basic = {self.enqueue: 4, self.claim: 6, self.finish: 10, self.start_everything: 2, self.replay: 3}
@@ -161,7 +174,7 @@ class Machine:
             job.request
             for job in self.model.jobs
             if job.request.tenant == tenant and not (job.request.merge or job.callback_of)
-            if job.is_unfinished or job.is_dead_letter
+            if job.request.handler in HANDLERS and (job.is_unfinished or job.is_dead_letter)
         ]
         if existing and self.random.random() < 0.3:
             members.append(self.random.choice(existing))
@@ -306,7 +319,7 @@ class Machine:
 
     def correct(self) -> None:
         job = self._pick(job for job in self.model.jobs if job.is_dead_letter)
-        payload = f"corrected {job}"
+        payload = {"corrects": job.number}
         call = partial(self.app.dead_letters.correct, self.ids[job], payload, reason=REASON, doubts_settled=True)
         if not job.may_run_again:
             self._expect_conflict(call)
@@ -327,9 +340,8 @@ class Machine:
         scopes = [("tenant", self._tenant()), ("handler", self.random.choice(HANDLERS))]
         self._toggle_pause(self._pick(3 * sorted(self.model.pauses) + scopes))
 
-    def _toggle_pause(self, scope: tuple[str, str]) -> None:
-        kind, name = scope
-        gate, pausing = Gate(GateKind[kind.upper()], name), self.app.operations.pausing
+    def _toggle_pause(self, scope: Scope) -> None:
+        gate, pausing = to_gate(scope), self.app.operations.pausing
         if scope in self.model.pauses:
             pausing.resume(gate, reason=REASON)
         else:
@@ -354,7 +366,7 @@ class Machine:
 
     def recover(self) -> None:
         dead_letters = [job for job in self.model.jobs if job.is_dead_letter]
-        scope = self._pick(scope for job in dead_letters for scope in sorted(job.request.scopes))
+        scope = self._pick((kind, getattr(job.request, kind)) for job in dead_letters for kind in ("handler", "tenant"))
         replay = self.model.recover(scope)
         self._log("->", replay, replay and replay.jobs)
         selection = Selection(DeadLetterFilter(**dict([scope])), doubts_settled=True)
@@ -393,16 +405,17 @@ class Machine:
             if job.is_dead_letter and job.request.blocks and not (job.selected_by and job.may_run_again):
                 self._discard(job)
         self._settle_batches()
-        self._advance(10)  # past every delay, to save the worker some runs
         self._run_worker()
         while self._replays("halted"):  # earlier failures can halt a replay while the worker runs
             self.resume_replay()
             self._run_worker()
         unfinished = [job for job in model.jobs if job.is_unfinished] + self._replays("releasing")
         assert not unfinished, f"{unfinished} never finished"
-        assert not self.worker.ask("SELECT seq FROM @order_queue UNION SELECT seq FROM @order_turn"), "keys are in use"
+        for table in self.key_tables:
+            assert not self.worker.ask(f"SELECT seq FROM @{table}"), f"keys are left in {table}"
 
     def _run_worker(self) -> None:
+        self._advance(10)  # past every delay, to save the worker some runs
         self.calls.clear()
         self.sandbox.drain(may_die=True)  # a halt reopens dead letters
         self.model.now_s = self.worker.elapsed_s
@@ -410,6 +423,9 @@ class Machine:
 
     def verify(self) -> None:
         self._advance(1)  # on PostgreSQL, claims can be dated microseconds after a clock that stands still
+        self._check_integrity()
+
+    def _check_integrity(self) -> None:
         self.comparison.check_listing()
         problems = self.app.operations.verify().problems
         assert not problems, problems

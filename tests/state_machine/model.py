@@ -13,6 +13,8 @@ MAX_REPLAYS = 3
 BACKOFF_S = 1
 DEBOUNCE_S = 2
 MAX_DEBOUNCE_S = 10 * DEBOUNCE_S
+Scope = tuple[str, str]
+"""The kind and name of a limit scope, such as ``("tenant", "acme")``."""
 
 
 @dataclass(frozen=True)
@@ -31,17 +33,24 @@ class Request:
     delay_s: int = 0
     expires: bool = False
     """Whether ``max_age`` is shorter than an outage."""
+    destination: str = ""
+    credential: str | None = None
+    pool: str | None = None
+    priority: int = 2
+    version: int = 1
 
     def __repr__(self) -> str:
-        return "(" + " ".join(f"{name}={value}" for name, value in vars(self).items() if value) + ")"
+        options = (f"{name}={value}" for name, value in vars(self).items() if value != getattr(Request, name, None))
+        return f"({' '.join(options)})"
 
     @property
     def identity(self) -> tuple[str, str, str]:
         return self.tenant, self.handler, self.key
 
     @property
-    def scopes(self) -> set[tuple[str, str]]:
-        return {("tenant", self.tenant), ("handler", self.handler)}
+    def scopes(self) -> set[Scope]:
+        kinds = ("tenant", "handler", "destination", "credential")
+        return {("all", "")} | {(kind, name) for kind in kinds if (name := getattr(self, kind))}
 
 
 @dataclass(eq=False)
@@ -56,6 +65,8 @@ class Job:
     attempts_left: int = MAX_ATTEMPTS
     start_count: int = 0
     replay_count: int = 0
+    retry_after_ends_s: float = 0
+    """The end of the wait that the destination asked for, which a recovery need not shorten."""
     was_attempted: bool = False
     """Whether this job, or one that it replaced, has started."""
     can_merge: bool = False
@@ -132,7 +143,7 @@ class Model:
         self.jobs: list[Job] = []
         self.batches: list[Batch] = []
         self.replays: list[Replay] = []
-        self.pauses: set[tuple[str, str]] = set()
+        self.pauses: set[Scope] = set()
 
     # Enqueuing
 
@@ -178,12 +189,13 @@ class Model:
             pending.not_before_s = max(pending.not_before_s, min(due_s, pending.first_requested_s + MAX_DEBOUNCE_S))
         if not (request.lock or request.sequence):
             request = replace(request, lock=old.lock, sequence=old.sequence, blocks=old.blocks)
+        request = replace(request, pool=request.pool or old.pool)
         if request.merge == "keep" or replace(request, merge=old.merge, delay_s=old.delay_s) == old:
             return pending
         job = self._create_successor(pending, request)
         job.first_requested_s, job.not_before_s = pending.first_requested_s, pending.not_before_s
         job.attempts_left, job.was_attempted = pending.attempts_left, pending.was_attempted
-        job.is_held = pending.is_held
+        job.is_held, job.retry_after_ends_s = pending.is_held, pending.retry_after_ends_s
         self._end(pending, "cancelled")
         return job
 
@@ -214,6 +226,8 @@ class Model:
     def _sharing(self, job: Job, option: str) -> list[Job]:
         key, tenant = getattr(job.request, option), job.request.tenant
         others = (other for other in self.jobs if key and other is not job)
+        if option == "sequence":
+            others = (other for other in others if other.request.destination == job.request.destination)
         return [other for other in others if (getattr(other.request, option), other.request.tenant) == (key, tenant)]
 
     def _earlier_in_sequence(self, job: Job) -> list[Job]:
@@ -228,6 +242,21 @@ class Model:
         free_jobs = (job for job in jobs if not self.obstacle(job))
         return [job for job in free_jobs if not any(other.selected_by for other in self._earlier_in_sequence(job))]
 
+    def ready_jobs(self, throttled: set[Scope]) -> list[Job]:
+        """Return the jobs that must start at once, while the ``throttled`` scopes allow no attempt.
+
+        A job may have to wait while its lock is offered to a job that is paused or throttled.
+        """
+        closed = throttled | self.pauses
+        return [
+            job
+            for job in self.startable_jobs()
+            if job.state == "waiting" and max(job.not_before_s, job.retry_after_ends_s) <= self.now_s
+            if not any(
+                other.request.scopes & closed for other in (job, *self._sharing(job, "lock")) if other.is_unfinished
+            )
+        ]
+
     def observe_start(self, job: Job) -> None:
         assert job.state == "waiting", f"{job} started, but it is {job.state}"
         assert job.not_before_s <= self.now_s, f"{job} started early"
@@ -237,7 +266,7 @@ class Model:
         job.attempts_left -= 1
         job.start_count += 1
 
-    def finish(self, job: Job, outcome: str) -> None:
+    def finish(self, job: Job, outcome: str, retry_after_s: int = 0) -> None:
         """End an attempt with ``success``, ``retryable`` or ``permanent``."""
         if outcome == "success":
             self._end(job, "delivered")
@@ -246,7 +275,8 @@ class Model:
         elif outcome == "permanent" or not job.attempts_left:
             self._end(job, "dead")
         else:
-            job.state, job.not_before_s = "waiting", self.now_s + BACKOFF_S
+            job.state, job.not_before_s = "waiting", self.now_s + max(BACKOFF_S, retry_after_s)
+            job.retry_after_ends_s = self.now_s + retry_after_s
 
     def succeed_late(self, job: Job, start_number: int) -> None:
         if job.state == "waiting" and start_number == job.start_count:
@@ -340,7 +370,7 @@ class Model:
             job.selected_by = replay
         return replay
 
-    def recover(self, scope: tuple[str, str]) -> Replay | None:
+    def recover(self, scope: Scope) -> Replay | None:
         self.pauses.discard(scope)
         jobs = [job for job in self.jobs if scope in job.request.scopes]
         for job in jobs:

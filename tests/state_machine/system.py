@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
-from tests.state_machine.model import BACKOFF_S, DEBOUNCE_S, MAX_ATTEMPTS, Request
+from tests.state_machine.model import BACKOFF_S, DEBOUNCE_S, MAX_ATTEMPTS, Request, Scope
 from tests.support.reads_support import START, LedgerHarness
 
 from redrive import Context, JobSpec, NotFound, Policy, Redrive
 from redrive.domain.delivery import Disposition, Lease
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Jitter
 from redrive.domain.units import DAY, SECOND
@@ -21,14 +23,22 @@ from redrive.testing import Sandbox
 HANDLERS = ("sync", "mail")
 LEASE_S = 300
 OUTAGE_S = 12 * 3600
+POLICY = Policy(
+    max_attempts=MAX_ATTEMPTS, max_age=30 * DAY, base=BACKOFF_S * SECOND, jitter=Jitter.NONE, count_throttled=True
+)
 _STATES = {state: state.label for state in Disposition}
 _delivery_id = lru_cache(1000)(partial(to_text, "dlv"))
 
 
+def to_gate(scope: Scope) -> Gate:
+    kind, name = scope
+    return Gate(GateKind[kind.upper()], name)
+
+
 def to_spec(request: Request) -> JobSpec:
-    max_age = OUTAGE_S * SECOND // 2 if request.expires else 30 * DAY
-    policy = Policy(max_attempts=MAX_ATTEMPTS, max_age=max_age, base=BACKOFF_S * SECOND, jitter=Jitter.NONE)
+    policy = replace(POLICY, max_age=OUTAGE_S * SECOND // 2) if request.expires else POLICY
     options: dict[str, Any] = {"tenant": request.tenant, "lock": request.lock, "sequence": request.sequence}
+    options |= {"destination": request.destination, "pool": request.pool, "priority": request.priority}
     if request.blocks:
         options["on_dead"] = "block"
     if request.merge == "debounce":
@@ -59,6 +69,9 @@ class SteppedWorker(LedgerHarness):
     def __init__(self, sandbox: Sandbox) -> None:
         self._sandbox, self._app = sandbox, sandbox.app
         self.url, self.ledger = self._app.url, self._app.ledger
+        self._register()
+
+    def _register(self) -> None:
         self.worker = self.register("stepped", json.dumps([[handler, 1] for handler in HANDLERS]))
 
     @property
