@@ -268,6 +268,33 @@ def test_bullmq_job_for_a_paused_queue_goes_to_the_list_that_its_version_reads(
         assert (server.llen(f"bull:{table['queue']}:{target}"), client.depth().ready) == (1, 1)
 
 
+@pytest.mark.parametrize("lifo", [False, True])
+@pytest.mark.parametrize(("version", "legacy_count"), [("", 0), ("", 1), ("bullmq:5.81.6", 0), ("bullmq:6.9.0", 1)])
+def test_bullmq_job_for_a_paused_queue_does_not_hide_its_backlog(
+    request: pytest.FixtureRequest, version: str, legacy_count: int, lifo: bool
+) -> None:
+    import bullmq
+
+    async def add_job_and_resume() -> int:
+        queue = bullmq.Queue(table["queue"], {"connection": table["url"]})
+        await queue.add("own", {})
+        await queue.resume()
+        counts = await queue.getJobCounts("waiting")
+        await queue.close()
+        return int(counts["waiting"])
+
+    table = new_queue(request, "bullmq")
+    key, backlog = f"bull:{table['queue']}:", [f"own-{number}".encode() for number in range(8000)]
+    with redis.Redis.from_url(table["url"]) as server, connect(table) as client:
+        server.hset(key + "meta", mapping={"version": version, "paused": 1})
+        server.rpush(key + "wait", *backlog)
+        if legacy_count:
+            server.rpush(key + "paused", "legacy")
+        assert client.send(QueueMessage(b"{}", {"lifo": lifo})) == [OK]
+        assert not set(server.lrange(key + "paused", 0, -1)) & set(backlog)
+        assert asyncio.run(add_job_and_resume()) == 8002 + legacy_count
+
+
 @pytest.mark.full
 def test_rabbitmq_refuses_a_message_over_its_own_limit_permanently(request: pytest.FixtureRequest) -> None:
     with connect(new_queue(request, "rabbitmq")) as client:

@@ -53,16 +53,24 @@ _KEPT_OPTIONS: Final = (
 """The options that an import stores, so that the job can be added again. A delay or schedule would not apply twice."""
 _KEEP_PAUSED_LIST: Final = """
 local paused, wait, meta = KEYS[#KEYS], KEYS[#KEYS - 1], KEYS[#KEYS - 2]
+local backlog, newest = redis.call("LLEN", wait), redis.call("LINDEX", wait, 0)
 local result = (function() %s
 end)()
 local queue = redis.call("HMGET", meta, "paused", "version")
-local major = tonumber(string.match(queue[2] or "", "^bullmq:([0-9]+)")) or 0
-if queue[1] and (major < 6 or redis.call("EXISTS", paused) == 1) then
-  while redis.call("RPOPLPUSH", wait, paused) do end
+if queue[1] and redis.call("LLEN", wait) > backlog then
+  local major = tonumber(string.match(queue[2] or "", "^bullmq:([0-9]+)")) or 0
+  if backlog == 0 and major < 6 or redis.call("EXISTS", paused) == 1 and (backlog == 0 or major > 0) then
+    local side = redis.call("LINDEX", wait, 0) == newest and "R" or "L"
+    redis.call(side .. "PUSH", paused, redis.call(side .. "POP", wait))
+  end
 end
 return result
 """
-"""Wraps a script that writes to the wait list, which BullMQ 5 overwrites with its paused list when it resumes."""
+"""Wraps a script that adds a job to the wait list, which BullMQ 5 overwrites with its paused list when it resumes.
+
+Only that job moves, because BullMQ 6 restores at most 7,000 jobs from the paused list. The Python client stores no
+version, but BullMQ 5 never leaves a backlog in the wait list of a paused queue.
+"""
 
 
 class BullMqAdapter:
