@@ -17,6 +17,7 @@ from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscriptio
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
 from redrive.worker.django import fresh_async_connections, fresh_connections
+from redrive.worker.django_reuse import close_idle_connections
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
@@ -66,6 +67,7 @@ class HookRunner:
             stopped.cancel()
             for hook in reversed(self._hooks.stop):
                 await _call_hook("worker stop", hook, timeout_s=self._time_left())
+            close_idle_connections()
 
     async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
         """Return whether an idle worker should continue, because a hook may enqueue a job or ``other`` finds work."""

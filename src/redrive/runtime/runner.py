@@ -23,7 +23,7 @@ from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
 from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
-from redrive.process.threads import LoopThreads, to_daemon_thread
+from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
@@ -46,6 +46,7 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
+from redrive.worker.django import FreshLoopThreads
 from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
@@ -91,7 +92,7 @@ def run(
     async def main(signals: StopSignals) -> BurstResult | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
-        threads = LoopThreads()
+        threads = FreshLoopThreads()
         loop.set_default_executor(threads)
         drain_deadline = math.inf
 

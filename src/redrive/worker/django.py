@@ -1,61 +1,108 @@
-"""Django connection cleanup around jobs and hooks, which Django itself performs only around HTTP requests.
+"""Gives each job and hook its own Django database session.
 
-Django's connections belong to threads. Sync code is cleaned up in its own thread. Async code makes its queries through
-``sync_to_async``, so each job borrows a query thread for those calls and is cleaned up there.
+Django keeps a ``DatabaseWrapper`` per thread and database, on which libraries such as django-tenants store the tenant.
+A job therefore never shares a thread, and its wrappers are discarded when it ends. Async code makes its queries through
+``sync_to_async``, so each async job borrows a query thread for those calls.
 
 This module never imports Django. It acts only if the application has already done so.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import os
 import sys
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Executor, Future
+from functools import partial
 from typing import Any, Final, ParamSpec, TypeVar
 
-from redrive.process.threads import DaemonExecutor
+from redrive.process.threads import DaemonExecutor, LoopThreads
 from redrive.process.unix import IS_UNIX
-from redrive.worker.settings import SYNC_HANDLER_SLOTS
+from redrive.worker.context import HANDLER
+from redrive.worker.django_limit import MAX_SESSIONS, SESSIONS, Permit, SessionLimit, WaitClock
+from redrive.worker.django_reuse import close_idle_connections, enable_reuse, keep_connection
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-MAX_QUERY_THREADS: Final = int(SYNC_HANDLER_SLOTS)
-"""Further async jobs share a query thread, so that a worker with many slots does not open a connection for each."""
+MAX_QUERY_THREADS: Final = SESSIONS
+"""The usual number of query threads that have connections at once."""
 _DEFAULT_POOL_SIZE: Final = 4
 """The size of a psycopg pool that sets neither ``min_size`` nor ``max_size``."""
+_VERSION_PROPERTIES: Final = ("pg_version", "mysql_server_data", "oracle_version")
+"""Cached properties that pass to the next wrapper, because Django would open a connection only to read them."""
 _NO_CLEANUP: Final = contextlib.nullcontext()
 _log = logging.getLogger("redrive.jobs")
 
 
+class _ThreadState(threading.local):
+    is_in_job = False
+    permit: Permit | None = None
+    """Set in a query thread."""
+
+
+_thread_state: Final = _ThreadState()
+_server_versions: Final[defaultdict[str, dict[str, Any]]] = defaultdict(dict)
+_limit: Final = SessionLimit()
+_query_threads: Final[set[_QueryThread]] = set()
+_free_threads: Final[list[_QueryThread]] = []
+_executors: Final[dict[int, _JobExecutor]] = {}
+"""The executors of the running attempts, by the ``id`` of their lease guards."""
+_patch_lock: Final = threading.Lock()
+if IS_UNIX:
+    for _forget in (_limit.reset, _query_threads.clear, _free_threads.clear):
+        os.register_at_fork(after_in_child=_forget)
+
+
 @contextlib.contextmanager
 def fresh_connections(*, thread_ends: bool = False) -> Iterator[None]:
-    """Clean up this thread's connections before and after a block of sync code.
-
-    Set ``thread_ends`` if the thread will not be reused, to close persistent connections too.
-    """
-    _clean_up()
+    """Give a block of sync code its own session. Set ``thread_ends`` to close its persistent connections too."""
+    _begin_session()
     try:
         yield
     finally:
-        _clean_up(close_all=thread_ends)
+        _end_session(close_all=thread_ends)
 
 
-def fresh_async_connections() -> contextlib.AbstractContextManager[None]:
-    """Give the ``sync_to_async`` calls of a block their own thread, and clean up its connections before and after."""
-    return _NO_CLEANUP if _connections() is None else _borrowing_thread()
+def fresh_async_connections(guard: object = None) -> contextlib.AbstractContextManager[None]:
+    """Give the ``sync_to_async`` calls of a block their own thread and session. ``guard`` identifies a job attempt."""
+    return _NO_CLEANUP if _connections() is None else _borrowing_thread(guard)
+
+
+def exclude_session_waits(guard: object, timeout: asyncio.Timeout) -> None:
+    """Pause ``timeout`` while an attempt waits for a session, as a sync job's wait for a thread does not count."""
+    if (executor := _executors.get(id(guard))) is not None:
+        executor.waits.timeout = timeout
+
+
+def session_wait_s(guard: object) -> float:
+    """Return the seconds that an attempt has waited for a session. Thread-safe."""
+    return 0.0 if (executor := _executors.get(id(guard))) is None else executor.waits.total_s
 
 
 def close_async_connections() -> None:
     """Close the connections that async code has left open, including persistent ones. Blocks."""
     from asgiref.sync import SyncToAsync
 
-    for executor in (SyncToAsync.single_thread_executor, *_query_threads.all()):
+    for executor in (SyncToAsync.single_thread_executor, *_query_threads):
         executor.submit(_connections().close_all).result()
+    close_idle_connections()
+
+
+class FreshLoopThreads(LoopThreads):
+    """The event loop's default executor. All jobs share its threads, so each call has its own session."""
+
+    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        def call() -> T:
+            with fresh_connections():
+                return function(*args, **kwargs)
+
+        return super().submit(call)
 
 
 def pool_options(database: Mapping[str, Any]) -> Mapping[str, Any] | None:
@@ -75,131 +122,159 @@ def pool_size(database: Mapping[str, Any]) -> int | None:
 
 def _connections() -> Any:
     """Return ``django.db.connections`` if Django is loaded and configured, otherwise None."""
-    conf = sys.modules.get("django.conf")
-    is_configured = conf is not None and conf.settings.configured
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)  # another thread may be importing it
+    is_configured = settings is not None and settings.configured
     return getattr(sys.modules.get("django.db"), "connections", None) if is_configured else None
 
 
-def _clean_up(*, is_shared: bool = False, close_all: bool = False) -> None:
-    """Empty this thread's query logs, and close its broken, expired and pooled connections.
+def _begin_session(permit: Permit | None = None) -> None:
+    """Adapt the wrappers that this thread creates from now on. A job that creates none needs no cleanup."""
+    _thread_state.is_in_job, _thread_state.permit = True, permit
+    if (connections := _connections()) is not None and not hasattr(connections, "_is_patched_by_redrive"):
+        with _patch_lock:
+            if not hasattr(connections, "_is_patched_by_redrive"):
+                connections.create_connection = partial(_create_wrapper, connections.create_connection)
+                connections._is_patched_by_redrive = True
 
-    In a thread that ``is_shared``, working connections stay open, because another job may be reading from a cursor.
-    """
+
+def _create_wrapper(create: Callable[[str], Any], alias: str) -> Any:
+    wrapper = create(alias)
+    if _thread_state.is_in_job:
+        vars(wrapper).update(_server_versions[alias])
+        enable_reuse(wrapper)
+    if _thread_state.permit is not None:
+        wrapper.connect = partial(_connect_with_permit, wrapper.connect)
+        wrapper.close = partial(_close_and_release_permit, wrapper.close)
+    return wrapper
+
+
+def _connect_with_permit(connect: Callable[[], None]) -> None:
+    if _thread_state.permit is not None:
+        _limit.acquire(_thread_state.permit)
+    connect()
+
+
+def _close_and_release_permit(close: Callable[[], None]) -> None:
+    close()
+    wrappers = _connections().all(initialized_only=True)
+    if _thread_state.permit is not None and all(wrapper.connection is None for wrapper in wrappers):
+        _limit.release(_thread_state.permit)
+
+
+def _end_session(*, close_all: bool = False) -> None:
+    """Discard this thread's wrappers, and reset or close their connections."""
+    _thread_state.is_in_job, _thread_state.permit = False, None
     if (connections := _connections()) is None:
         return
-    try:
-        for connection in connections.all(initialized_only=True):
-            if connection.in_atomic_block and connection.allow_thread_sharing:
-                continue  # a TestCase has lent its connection
-            connection.queries_log.clear()
-            if is_shared:
-                if not (connection.in_atomic_block or connection.is_usable()):
-                    connection.close()
-            elif close_all or connection.in_atomic_block:
-                del connections[connection.alias]  # after close(), an unfinished atomic() block would reject queries
-                connection.close()
-            else:
-                connection.close_if_unusable_or_obsolete()
-    except Exception as exc:  # cleanup must not block the handler or mask its outcome
-        _log.warning("could not close a Django database connection", exc_info=exc)
+    for alias in list(connections):
+        try:
+            if (wrapper := getattr(connections._connections, alias, None)) is None or _is_lent_by_test(wrapper):
+                continue
+            wrapper.queries_log.clear()
+            if wrapper.vendor == "sqlite" and wrapper.is_in_memory_db() and not wrapper.in_atomic_block:
+                continue  # the database would be lost with its connection
+            del connections[alias]
+            cached = vars(wrapper)
+            _server_versions[alias].update({name: cached[name] for name in _VERSION_PROPERTIES if name in cached})
+            if not close_all:
+                keep_connection(wrapper)
+            wrapper.close()
+        except Exception as exc:  # cleanup must not mask the handler's outcome
+            _log.warning("could not close a connection of DATABASES[%r]", alias, exc_info=exc)
+    close_idle_connections(expired_only=True)
+
+
+def _is_lent_by_test(wrapper: Any) -> bool:
+    """Return whether a ``TestCase`` has shared this wrapper, so that jobs see its uncommitted rows."""
+    is_from_other_thread = wrapper._thread_ident != threading.get_ident()
+    return bool(wrapper.allow_thread_sharing and (wrapper.in_atomic_block or is_from_other_thread))
 
 
 @contextlib.contextmanager
-def _borrowing_thread() -> Iterator[None]:
-    """Run the block's ``sync_to_async`` calls in a thread from our pool, instead of asgiref's single shared thread."""
+def _borrowing_thread(guard: object) -> Iterator[None]:
+    """Run the block's ``sync_to_async`` calls in a query thread, instead of asgiref's single shared thread."""
     from asgiref.sync import SyncToAsync, ThreadSensitiveContext
 
     # ThreadSensitiveContext accepts an executor only in recent versions of asgiref, and then rejects calls from tasks
     # that outlive the block.
     context = ThreadSensitiveContext()  # type: ignore[no-untyped-call,unused-ignore]
-    executor = _JobExecutor(SyncToAsync.single_thread_executor)
+    executor = _executors[id(guard)] = _JobExecutor()
     SyncToAsync.context_to_thread_executor[context] = executor  # type: ignore[assignment,unused-ignore]
     token = SyncToAsync.thread_sensitive_context.set(context)
     try:
         yield
     finally:
+        _executors.pop(id(guard), None)
         executor.release()
         with contextlib.suppress(ValueError):  # an abandoned coroutine is finalized in another context
             SyncToAsync.thread_sensitive_context.reset(token)
 
 
 class _QueryThread(DaemonExecutor):
-    """A thread that runs the ``sync_to_async`` calls of the jobs in ``borrowers``, in order."""
+    """A thread that runs the ``sync_to_async`` calls of one job at a time."""
 
     runs_application_code = True
+    _permit: Permit
 
-    def __init__(self) -> None:
-        super().__init__(1, "redrive-django")
-        self.borrowers: set[object] = set()
-        """The executors of the jobs that are using this thread."""
+    @classmethod
+    def borrow(cls, permit: Permit) -> _QueryThread:
+        """Begin a session in a free or new thread."""
+        try:
+            thread = _free_threads.pop()
+        except IndexError:
+            thread = cls(1, "redrive-django")
+        thread._permit = permit
+        thread.submit(_begin_session, permit)
+        _query_threads.add(thread)
+        return thread
 
-    def lend(self, borrower: object) -> None:
-        """Assign this thread to a job, and queue a cleanup of stale database connections before its first call."""
-        self.submit(lambda: _clean_up(is_shared=bool(self.borrowers - {borrower})))
-        self.borrowers.add(borrower)
-
-    def release(self, borrower: object) -> None:
-        """Queue the cleanup without waiting, because a job that timed out may have left a query running."""
+    def release(self) -> None:
+        """Queue the end of the session without waiting, because a job that timed out may have left a query running."""
 
         def finish() -> None:
-            _clean_up(is_shared=len(self.borrowers) > 1)
-            self.borrowers.remove(borrower)
+            _end_session()
+            _limit.release(self._permit)
+            _free_threads.append(self)
 
+        _limit.cancel(self._permit)
         self.submit(finish)
 
-
-class _QueryThreads:
-    """This process's query threads. They are reused, so that ``CONN_MAX_AGE`` can keep connections open."""
-
-    def __init__(self) -> None:
-        self.reset()
-
-    def reset(self) -> None:
-        self._lock = threading.Lock()
-        self._threads: list[_QueryThread] = []
-
-    def all(self) -> list[_QueryThread]:
-        return self._threads.copy()
-
-    def lend(self, borrower: object) -> _QueryThread:
-        """Lend a free or new thread if the limits allow it, and otherwise the least busy one."""
-        pooled = [database for database in _connections().settings.values() if pool_options(database) is not None]
-        limit = min([MAX_QUERY_THREADS, *(pool_size(database) or _DEFAULT_POOL_SIZE for database in pooled)])
-        with self._lock:
-            if len(self._threads) < limit and all(thread.borrowers for thread in self._threads):
-                self._threads.append(_QueryThread())
-            thread = min(self._threads, key=lambda thread: len(thread.borrowers))
-            thread.lend(borrower)
-            return thread
-
-
-_query_threads: Final = _QueryThreads()
-if IS_UNIX:
-    os.register_at_fork(after_in_child=_query_threads.reset)
+    def _replace(self, stuck: object, is_running: Callable[[], bool]) -> None:
+        """Stop counting an interrupted job's session. Start no other thread, because only this one can end it."""
+        permit = self._permit
+        if is_running():
+            _limit.cancel(permit)
+            _limit.release(permit)
 
 
 class _JobExecutor(Executor):
-    """Runs one job's ``sync_to_async`` calls. It borrows a query thread on first use, since many jobs need none.
+    """Runs one job's ``sync_to_async`` calls. It borrows a query thread on first use, since many jobs need none."""
 
-    Calls from tasks that outlive the job go to ``fallback``.
-    """
-
-    def __init__(self, fallback: Executor) -> None:
-        self._fallback = fallback
-        """Runs the calls that are made after the job has ended."""
+    def __init__(self) -> None:
+        self.waits = WaitClock()
         self._thread: _QueryThread | None = None
-        self._is_released = False
-        """Whether the job has ended and given its thread back."""
+        self._late_executors: dict[asyncio.Task[Any], _JobExecutor] | None = None
+        """Once the job has ended, the executors of the tasks that have outlived it."""
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Run a call in the job's thread, borrowing one on first use. After the job has ended, use the fallback."""
-        if self._is_released:
-            return self._fallback.submit(function, *args, **kwargs)
-        self._thread = self._thread or _query_threads.lend(self)
+        """Run a call in the job's session. A task that outlives the job continues in a session of its own."""
+        if (late_executors := self._late_executors) is not None:
+            task = asyncio.current_task()
+            assert task is not None
+            if task not in late_executors:
+                late_executors[task] = _JobExecutor()
+                task.add_done_callback(lambda task: late_executors.pop(task).release())
+            return late_executors[task].submit(function, *args, **kwargs)
+        if self._thread is None:
+            pooled = [database for database in _connections().settings.values() if pool_options(database) is not None]
+            ceiling = min((pool_size(database) or _DEFAULT_POOL_SIZE for database in pooled), default=MAX_SESSIONS)
+            on_wait = partial(self.waits.set_waiting, asyncio.get_running_loop())
+            self._thread = _QueryThread.borrow(Permit(HANDLER.get(), ceiling, on_wait))
         return self._thread.submit(function, *args, **kwargs)
 
     def release(self) -> None:
-        """Mark the job as ended, and return its thread to the pool if it borrowed one."""
-        self._is_released = True
+        """Mark the job as ended, and return its thread if it borrowed one."""
+        # The timeout refers to the job's task, whose context would keep this executor in asgiref's weak dictionary.
+        self._late_executors, self.waits.timeout = {}, None
         if self._thread is not None:
-            self._thread.release(self)
+            self._thread.release()

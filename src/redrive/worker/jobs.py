@@ -41,7 +41,7 @@ from redrive.process.running_job import RUNNING_JOB
 from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
-from redrive.worker.django import fresh_async_connections, fresh_connections
+from redrive.worker.django import exclude_session_waits, fresh_async_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, message_of, package_of
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
@@ -209,7 +209,7 @@ class JobHandler:
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
-            with fresh_async_connections():
+            with fresh_async_connections(guard):
                 if guard.on_unknown is not OnUnknown.CONFIRM:
                     outcome = await call(context, payload, guard)
                 else:
@@ -244,7 +244,7 @@ class JobHandler:
                 return await self._call_in_thread(context, payload, guard)
             guard.start()
             if (timeout_s := self.timeout_of(context._lease)) is not None:
-                value = await self._await_with_timeout(timeout_s, self.function(context, payload))
+                value = await self._await_with_timeout(timeout_s, self.function(context, payload), guard)
             elif (value := await self.function(context, payload)) is not None:
                 value = await _await_nested(value)
         except _TimedOut as timeout:
@@ -262,12 +262,13 @@ class JobHandler:
         return await self._outcome_of_return(context, value)
 
     @staticmethod
-    async def _await_with_timeout(seconds: float | None, work: Awaitable[Any]) -> Any:
+    async def _await_with_timeout(seconds: float | None, work: Awaitable[Any], guard: LeaseGuard) -> Any:
         """Await ``work``, raising :class:`_TimedOut` after ``seconds``. Its own ``TimeoutError`` passes through."""
         if seconds is None:
             return await _await_nested(await work)
         try:
             async with asyncio.timeout(seconds) as timeout:
+                exclude_session_waits(guard, timeout)
                 return await _await_nested(await work)
         except TimeoutError as exc:
             if timeout.expired():
@@ -310,7 +311,7 @@ class JobHandler:
             return await self._outcome_of_error(context, exc) if start_times else self._defer_uncalled(context, exc)
         if value is not None:
             remaining_s = None if timeout_s is None else start_times[0] + timeout_s - time.monotonic()
-            value = await self._await_with_timeout(remaining_s, _await_nested(value))
+            value = await self._await_with_timeout(remaining_s, _await_nested(value), guard)
         return await self._outcome_of_return(context, value)
 
     async def _wait_for_thread(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from pathlib import Path
 from typing import Any
@@ -50,37 +49,6 @@ def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind:
             drain(app)
             assert attempt_outcomes(app, job)[-1] == ("delivered", "ok")
         assert len(attempt_outcomes(app, jobs[1])) == 2
-        until(lambda: connection_count(database) == 0)
-
-
-@pytest.mark.promise("job-django-connections")
-def test_many_async_jobs_share_few_connections_without_closing_each_others_cursors(
-    tmp_path: Path, database: str
-) -> None:
-    from asgiref.sync import sync_to_async
-
-    backends: list[int] = []
-    with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings()) as app:
-        all_reading = asyncio.Barrier(40)
-
-        def open_cursor() -> Any:
-            cursor = connection.chunked_cursor()
-            cursor.execute("SELECT pg_backend_pid() FROM generate_series(1, 100)")
-            return cursor
-
-        @app.handler("job", policy=FAST, timeout="30s")
-        async def job(context: Any, rows: int) -> None:
-            cursor = await sync_to_async(open_cursor)()
-            await all_reading.wait()
-            for _ in range(rows):  # other jobs finish in the meantime
-                (backend,) = await sync_to_async(cursor.fetchone)()
-            await sync_to_async(cursor.close)()
-            backends.append(backend)
-
-        jobs = [app.enqueue("job", rows, key=rows).delivery_id for rows in range(1, 41)]
-        drain(app)
-        assert [attempt_outcomes(app, job) for job in jobs] == [[("delivered", "ok")]] * 40
-        assert len(set(backends)) == 16
         until(lambda: connection_count(database) == 0)
 
 

@@ -8,7 +8,8 @@ from typing import Any
 
 from django.db import connections
 
-from redrive.worker.django import MAX_QUERY_THREADS, pool_options, pool_size
+from redrive.worker.django import pool_options, pool_size
+from redrive.worker.django_limit import MAX_SESSIONS
 from redrive.worker.settings import SYNC_HANDLER_SLOTS, WorkerSettings
 
 _log = logging.getLogger("redrive.django")
@@ -29,7 +30,7 @@ def prepare_connections(job_threads: int) -> None:
         if (options := pool_options(database)) is None or connections[alias].vendor != "postgresql":
             continue
         if (size := pool_size(database)) is None:
-            threads = job_threads + MAX_QUERY_THREADS + 1  # hooks run one at a time
+            threads = job_threads + MAX_SESSIONS + 1  # hooks run one at a time
             database["OPTIONS"]["pool"] = {**options, "min_size": 1, "max_size": threads}
         elif size < job_threads:
             _log.warning(

@@ -23,6 +23,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
 from redrive.worker.context import Context
+from redrive.worker.django import session_wait_s
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import invalid_result_error
 
@@ -56,21 +57,23 @@ class QueueHandler:
             self._signal_success(result, None, deadline)
             raise
         if inspect.isawaitable(value):
-            return self._finish_async(result, value, deadline)
+            return self._finish_async(context, result, value, deadline)
         self._signal_success(result, value, deadline)
         return value
 
-    async def _finish_async(self, result: TaskResult, awaitable: Awaitable[object], deadline: float) -> object:
+    async def _finish_async(
+        self, context: Context, result: TaskResult, awaitable: Awaitable[object], deadline: float
+    ) -> object:
         try:
             value = await awaitable
         except NoOp:
-            await sync_to_async(self._signal_success)(result, None, deadline)
+            await sync_to_async(self._signal_success)(result, None, deadline + session_wait_s(context._guard))
             raise
         except asyncio.CancelledError as exc:
             if (current_task := asyncio.current_task()) is not None and current_task.cancelling():
                 raise
             return exc  # the task raised it, so report it like any other exception
-        await sync_to_async(self._signal_success)(result, value, deadline)
+        await sync_to_async(self._signal_success)(result, value, deadline + session_wait_s(context._guard))
         return value
 
     def _load_task(self, context: Context, payload: object) -> TaskResult:
