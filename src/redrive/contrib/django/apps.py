@@ -7,12 +7,16 @@ from collections.abc import Collection
 from typing import Any
 
 from django.apps import AppConfig
+from django.conf import settings
 from django.core import checks
 from django.db.backends.signals import connection_created
 from django.db.models.signals import post_migrate, pre_migrate
+from django.urls import NoReverseMatch, reverse
 
 from redrive.contrib.django import test_database
 from redrive.contrib.django.application import app
+from redrive.contrib.django.conf import Config, read_config
+from redrive.contrib.django.tenant_schemas import has_tenant_backend
 from redrive.errors import RedriveError
 from redrive.ledger import opening
 from redrive.ledger.sqlite.connect import wal_defect
@@ -29,6 +33,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         test_database.default_to_file()
         checks.register(_check_database)
         checks.register(_check_ledger_version, checks.Tags.database)
+        checks.register(_check_console_urls, checks.Tags.urls)
         connection_created.connect(_leave_checkpoints_to_redrive)
         pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
         post_migrate.connect(test_database.empty_after_flush, sender=self)
@@ -62,6 +67,20 @@ def _check_database(**_: object) -> list[Any]:
     message = "SQLite transactions can fail with 'database is locked' while a worker writes to the ledger."
     hint = f"Add 'OPTIONS': {{'transaction_mode': 'IMMEDIATE'}} to DATABASES[{app.config.database!r}]."
     return [checks.Warning(message, hint=hint, id="redrive.W001")]
+
+
+def _check_console_urls(**_: object) -> list[Any]:
+    """Warn if tenants' domains serve the console, where it refuses every user."""
+    urlconf = getattr(settings, "ROOT_URLCONF", None)
+    if not (urlconf and has_tenant_backend() and read_config().console_actor == Config().console_actor):
+        return []
+    try:
+        reverse("redrive:console", urlconf)
+    except NoReverseMatch:
+        return []
+    message = "The redrive console is in ROOT_URLCONF, but it refuses requests in a tenant's schema."
+    hint = "Move its URLs to PUBLIC_SCHEMA_URLCONF, or set REDRIVE['CONSOLE_ACTOR'] to choose each user's tenants."
+    return [checks.Warning(message, hint=hint, id="redrive.W003")]
 
 
 def _check_ledger_version(databases: Collection[str] | None = None, **_: object) -> list[Any]:

@@ -19,6 +19,7 @@ from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import read_config
 from redrive.contrib.django.discovery import discover_tasks
+from redrive.contrib.django.tenant_schemas import is_in_tenant_schema
 from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
 
@@ -27,9 +28,15 @@ if TYPE_CHECKING:
 
 
 def actor_from_permissions(request: HttpRequest) -> Actor | None:
-    """Return the user with the highest role that they have a ``redrive.ROLE`` permission for, or None."""
+    """Return the user with the highest role that they have a ``redrive.ROLE`` permission for, or None.
+
+    In a tenant's schema, the actor has access to no tenant, because a customer may have granted the permission.
+    """
     roles = [role for role in Role if role >= Role.VIEWER and request.user.has_perm(f"redrive.{role.label}")]
-    return Actor(str(request.user.get_username()), max(roles), "console") if roles else None
+    if not roles:
+        return None
+    tenants: frozenset[str] | None = frozenset() if is_in_tenant_schema(request) else None
+    return Actor(str(request.user.get_username()), max(roles), "console", tenants)
 
 
 def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
@@ -38,6 +45,11 @@ def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
     actor = import_string(read_config().console_actor)(request)
     if not isinstance(actor, Actor):
         raise PermissionDenied("The redrive console requires a permission such as redrive.viewer.")
+    if actor.tenants == frozenset() and is_in_tenant_schema(request):
+        raise PermissionDenied(
+            "Permissions in a tenant's schema do not grant access to the redrive console, which shows all tenants. "
+            "Sign in on the public schema, or set REDRIVE['CONSOLE_ACTOR'] to choose each user's tenants."
+        )
     hints = HintBuilder.from_options({}, program=MANAGE_COMMAND)
     return call_asgi(_console(), request, request.path.removesuffix(path).rstrip("/"), user=actor, redrive_hints=hints)
 

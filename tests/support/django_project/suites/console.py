@@ -1,18 +1,37 @@
 """The console through Django's WSGI and ASGI handlers."""
 
+from types import SimpleNamespace
 from unittest.mock import patch
 
 from asgiref.sync import async_to_sync
 from django.contrib.auth.models import Permission, User
+from django.core.checks import run_checks
+from django.db import connection, connections
+from django.http import HttpRequest
 from django.test import Client, TransactionTestCase
 from shop.tasks.groups import create_group
 
 from redrive.contrib.django import app, asgi_adapter
+from redrive.contrib.django.views import actor_from_permissions
 from redrive.domain.actor import Actor, Role
 
 
 def tenant_viewer(request):
     return Actor(request.user.username, Role.VIEWER, "console", tenants=frozenset({"acme"}))
+
+
+def own_tenant(request):
+    actor = actor_from_permissions(request)
+    return Actor(actor, actor.role, "console", tenants=frozenset({connection.schema_name}))
+
+
+def staff_only(request):
+    return actor_from_permissions(request) if request.user.is_staff else None
+
+
+def in_schema(name):
+    """Mark the connection as django-tenants does."""
+    return patch.object(connections["default"], "schema_name", name, create=True)
 
 
 def post(client, path, origin="http://testserver"):
@@ -49,6 +68,42 @@ class Console(TransactionTestCase):
         self.assertContains(viewer.get(page), "by operator")
         with self.settings(REDRIVE={"CONSOLE_ACTOR": f"{__name__}.tenant_viewer"}):
             assert [staff.get(path).status_code for path in ("/ops/jobs/deliveries", page)] == [200, 404]
+
+    def test_superuser_of_a_tenant_schema_is_refused(self):
+        page = f"/ops/jobs/deliveries/{create_group.enqueue('staff').delivery_id}"
+        root = log_in("root", is_superuser=True, is_staff=True)
+        with in_schema("acme"):
+            assert (root.get(page).status_code, post(root, f"{page}/cancel").status_code) == (403, 403)
+            with self.settings(REDRIVE={"CONSOLE_ACTOR": f"{__name__}.staff_only"}):
+                assert root.get(page).status_code == 403
+            with self.settings(REDRIVE={"CONSOLE_ACTOR": f"{__name__}.own_tenant"}):
+                assert [root.get(path).status_code for path in ("/ops/jobs/deliveries", page)] == [200, 404]
+        with patch.object(HttpRequest, "tenant", SimpleNamespace(schema_name="acme"), create=True):
+            assert root.get(page).status_code == 403
+        with in_schema("shared"), self.settings(PUBLIC_SCHEMA_NAME="shared"):
+            assert root.get(page).status_code == 200
+        if connection.vendor == "postgresql":  # a project that selects schemas without a library
+            cursor = self.enterContext(connection.cursor())
+            cursor.execute("CREATE SCHEMA acme; SET search_path = acme, public")
+            self.addCleanup(cursor.execute, "RESET search_path; DROP SCHEMA acme CASCADE")
+            cursor.execute("ALTER TABLE auth_user SET SCHEMA acme")
+            assert root.get(page).status_code == 200  # the project's only user table
+            cursor.execute("ALTER TABLE auth_user SET SCHEMA public; CREATE TABLE acme.auth_user AS TABLE auth_user")
+            assert root.get(page).status_code == 403
+            cursor.execute("SET search_path = public")
+            assert root.get(page).status_code == 200
+
+    def test_check_warns_of_a_console_on_tenant_domains(self):
+        def warnings():
+            return [message.id for message in run_checks(tags=["urls"])]
+
+        assert warnings() == []
+        with in_schema("public"):
+            assert warnings() == ["redrive.W003"]
+            with self.settings(ROOT_URLCONF="redrive.contrib.django.portal"):
+                assert warnings() == []
+            with self.settings(REDRIVE={"CONSOLE_ACTOR": f"{__name__}.own_tenant"}):
+                assert warnings() == []
 
     def test_headers_cookies_and_downloads_pass_through(self):
         client = log_in("root", is_superuser=True)
