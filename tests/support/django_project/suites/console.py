@@ -1,5 +1,6 @@
 """The console through Django's WSGI and ASGI handlers."""
 
+from contextvars import ContextVar
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -92,6 +93,16 @@ class Console(TransactionTestCase):
             assert root.get(page).status_code == 403
             cursor.execute("SET search_path = public")
             assert root.get(page).status_code == 200
+
+    def test_superuser_of_a_tenant_database_is_refused(self):
+        def status(choose_database):
+            with self.settings(DATABASE_ROUTERS=[SimpleNamespace(db_for_write=lambda model, **_: choose_database())]):
+                return root.get("/ops/jobs/deliveries").status_code
+
+        root, tenant = log_in("root", is_superuser=True), ContextVar("tenant")
+        tenant.set("acme")
+        assert status(tenant.get) == status(lambda: tenant.get("default")) == 403
+        assert status(lambda: "accounts") == 200  # one database for all users
 
     def test_check_warns_of_a_console_on_tenant_domains(self):
         def warnings():
