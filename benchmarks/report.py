@@ -13,7 +13,7 @@ from benchmarks.results import Result, load
 
 PAGES = ("docs/reference/benchmarks.md", "docs/operate/sizing.md", "README.md")
 SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!-- end -->)", re.DOTALL)
-HEADLINE_ROWS = ("https_burst", "https_cpu", "drain_celery", "drain_graphile", "sequence")
+HEADLINE_ROWS = ("https_burst", "https_cpu", "drain_graphile", "sequence")
 """The production traffic rows that the README repeats."""
 DISK_ROWS = ("job_bytes", "leftover", "webhook_bytes")
 """The production traffic rows that appear only on the sizing page."""

@@ -16,8 +16,9 @@ def rows() -> Iterator[Row]:
             yield Row(
                 f"{figure}_{name}", f"{title}, local server", "redrive", figure, baseline=name, baseline_title=label
             )
-    for delay_ms, server in ((0, "local server"), (2, "server 2 ms away")):
-        for name in ("celery", "dramatiq"):
+    # Over a network, Celery on Redis would measure only its one consumer's serial round trips.
+    for delay_ms, server, names in ((0, "local server", ["celery", "dramatiq"]), (2, "server 2 ms away", ["dramatiq"])):
+        for name in names:
             peer, title = f"{name}_{delay_ms}ms", f"No-op sync tasks, defaults, {server}"
             yield Row(peer, title, f"redrive_{delay_ms}ms", baseline=peer, baseline_title=name.title())
 

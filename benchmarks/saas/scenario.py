@@ -6,11 +6,9 @@ from functools import partial
 
 from benchmarks.saas import costs, idle, jobs, producers, webhooks
 from benchmarks.saas.queues import (
-    CeleryQueue,
     GraphileQueue,
     PgQueuerQueue,
     PollingProcrastinateQueue,
-    ProcrastinateQueue,
     RedriveQueue,
     RedriveSyncQueue,
     SerialProcrastinateQueue,
@@ -29,13 +27,10 @@ WORKLOADS = {
     "paused": partial(webhooks.beside_blocked, cause="paused"),
     "limited": partial(webhooks.beside_blocked, cause="limited"),
     "unblocked": partial(webhooks.beside_blocked, cause=None),
-    # Slower queues get shorter backlogs, so that each run takes a few seconds.
     "drain": partial(jobs.drain, system=RedriveQueue, count=10_000),
     "drain_sync": partial(jobs.drain, system=RedriveSyncQueue, count=10_000),
     "drain_graphile": partial(jobs.drain, system=GraphileQueue, count=10_000),
     "drain_pgqueuer": partial(jobs.drain, system=PgQueuerQueue, count=10_000),
-    "drain_procrastinate": partial(jobs.drain, system=ProcrastinateQueue, count=500),
-    "drain_celery": partial(jobs.drain, system=CeleryQueue, count=500),
     "sequence": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", sequence="account"),
     "lock": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", lock="account"),
     "lock_procrastinate": partial(jobs.drain, system=SerialProcrastinateQueue, count=150, lock="account"),
@@ -61,7 +56,7 @@ BLOCKED_TENANTS = {
     "paused": "paused tenants",
     "limited": "tenants over a rate limit",
 }
-ASYNC_PEERS = {"procrastinate": "Procrastinate", "pgqueuer": "PgQueuer", "graphile": "graphile-worker"}
+ASYNC_PEERS = {"pgqueuer": "PgQueuer", "graphile": "graphile-worker"}
 
 # fmt: off
 ROWS = (
@@ -77,8 +72,7 @@ ROWS = (
     *(Row(f"beside_{cause}", f"Page reads per healthy webhook beside 300 {tenants}", cause, "page_reads", COUNT,
           baseline="unblocked", baseline_title="No blocked tenants", at_most=1.5, target=1.1)
       for cause, tenants in BLOCKED_TENANTS.items()),
-    Row("drain_celery", "Backlog of no-op sync jobs over 10,000 tenants, 16 at a time", "drain_sync",
-        baseline="drain_celery", baseline_title="Celery"),
+    Row("drain_sync", "Backlog of no-op sync jobs over 10,000 tenants, 16 at a time", "drain_sync"),
     *(Row(f"drain_{peer}", "Backlog of no-op async jobs over 10,000 tenants, 100 at a time", "drain",
           baseline=f"drain_{peer}", baseline_title=title)
       for peer, title in ASYNC_PEERS.items()),
