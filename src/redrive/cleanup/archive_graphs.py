@@ -18,12 +18,14 @@ from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.archived_references import read_archive
 from redrive.cleanup.columns import TEXT, Types
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
+from redrive.cleanup.hold_links import recorded_links
 from redrive.cleanup.hold_sources import (
     active_definitions,
     check_hold_sources,
     with_recorded_holds,
     without_retired_holds,
 )
+from redrive.cleanup.lost_holds import check_hold_links, lost_holds_error
 from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, format_terms
 from redrive.cleanup.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.references import SchemaCatalog
@@ -94,8 +96,9 @@ def way_out(policy: str) -> str:
 def _resolve_live(catalog: SchemaCatalog, policy: RetentionPolicy, parts: Sequence[StoredPart]) -> ArchiveGraph:
     # The rows were deleted, even if the policy now has another action.
     policy = with_recorded_holds(catalog, replace(policy, anonymise=(), soft_delete=None))
-    check_hold_sources(catalog.db, policy)
     graph = build_graph(catalog, policy)
+    check_hold_links(catalog, graph)
+    check_hold_sources(catalog.db, policy)
     nodes = [(_deleted_nodes if part.layout.deleted else _reset_nodes)(graph, part) for part in parts]
     tables = {node.table for node in graph.affected_nodes} | {link.parent for link in graph.owner_links}
     tables |= {link.table for node in graph.nodes for link in node.incoming}
@@ -186,7 +189,7 @@ class _DroppedTables:
             owners = [
                 replace(owner, protections=inherited)
                 for owner in node.owners
-                if all(self._exists(step.parent) for step in owner.path)
+                if self._is_reachable(owner)
                 if (inherited := self._remaining(owner.protections))
             ]
             self._types[node.table] = dict.fromkeys(_hold_columns(protections, owners), TEXT) | self._types.get(
@@ -195,6 +198,21 @@ class _DroppedTables:
             for name, type_name in zip(layout.columns, layout.types, strict=True):
                 self._types[node.table][name] = known_types.get(type_name, sa.Enum if type_name else sa.Text)()
             yield Node(node.table, node.path, node.declared, protections=list(protections), owners=owners)
+
+    def _is_reachable(self, owner: Owner) -> bool:
+        """Return whether a path's tables exist. Raises :class:`ConfigError` if its holds may have outlived them."""
+        record = self._record
+        missing = {step.parent for step in owner.path if not self._exists(step.parent)}
+        outside = {record.tables.get(table, table) for table in missing - {node.table for node in record.nodes}}
+        lost = [link for link in recorded_links(record) if link.kind == "owner" and link.parent in outside]
+        # SQLite does not tell whether the owner's table was renamed.
+        if (
+            lost
+            and (owner.table not in missing or not self._catalog.is_postgres)
+            and self._remaining(owner.protections)
+        ):
+            raise lost_holds_error(record.policy.name, dict.fromkeys(lost, record.policy.name))
+        return not missing
 
     def _remaining(self, protections: Sequence[Protection]) -> tuple[Protection, ...]:
         """Return the sources that are neither retired nor dropped."""

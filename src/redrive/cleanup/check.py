@@ -21,6 +21,7 @@ from redrive.cleanup.hold_sources import check_hold_sources
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.links import nullable_columns
+from redrive.cleanup.lost_holds import RECORD_LINKS_HINT, check_hold_links, describe_links, unrecorded_links
 from redrive.cleanup.obstacles import find_obstacles
 from redrive.cleanup.periods import describe_invalid_periods, find_invalid_periods
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
@@ -83,7 +84,10 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
         yield from missing_privileges
         return
     yield from replication.problems(db)
+    check_hold_links(catalog, rows.graph)
     check_hold_sources(db, policy)
+    if links := describe_links(unrecorded_links(catalog, rows.graph)):
+        yield False, f"a migration could end these unrecorded holds unnoticed: {'; '.join(links)}", RECORD_LINKS_HINT
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:

@@ -225,6 +225,8 @@ class Graph:
     """The archived rows that can block a deletion, by table."""
     assumes_no_archive: bool = False
     """Whether archived rows could block a deletion, but no archive was installed when the schema was read."""
+    altered_tables: tuple[str, ...] = ()
+    """The tables whose references are reset or updated, whether or not their rows can be held."""
 
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""

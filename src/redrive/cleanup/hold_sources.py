@@ -210,6 +210,7 @@ class _Sources:
             (current.kind, current.definition) == (record.kind, record.definition)
             and (self._names(record.table_name, current.table_name) or self._is_renamed(record, current))
             and self._matches_same_rows(record, current)
+            and (not is_reflected_link or self._leads_to_parent(record, current.parent))
             for current in self._declared
         )
 
@@ -268,6 +269,9 @@ class _Sources:
         is_absent = self.is_absent(record.table_name)
         matching = [table for table in tables if is_absent or self._names(record.table_name, table)]
         if record.kind == CHILD:
+            may_be_renamed = is_absent and record.table_name.startswith(ANY_SCHEMA)
+            if may_be_renamed and any(self._has_foreign_key(record, table) for table in matching):
+                return False
             return any(self._is_lost_link(record, policy, table) for table in matching)
         return bool(matching)
 
@@ -284,13 +288,27 @@ class _Sources:
         if record.detail == UNCONFIRMED:
             return True
         records = [*self._declared, *self.undeclared]
-        owners = [record.parent]
-        for owner in owners:
-            parents = [other.parent for other in records if other.kind == CHILD and _is_namesake(other, owner)]
-            parents += [key.to for key in catalog.of(owner.removeprefix(ANY_SCHEMA)) if not catalog.resets(key)]
-            owners += set(parents).difference(owners)
+        owners = self._with_owners(record.parent, records)
         holds = [other for other in records if other.kind == HOLDS]
         return any(_is_namesake(other, owner) or self.is_absent(owner) for other in holds for owner in owners)
+
+    def _with_owners(self, table: str, records: Sequence[SourceRecord]) -> list[str]:
+        """Return a table and its owners at any depth, by foreign keys and by the children in ``records``."""
+        catalog, owners = self._catalog, [table]
+        for owner in owners:
+            name = owner.removeprefix(ANY_SCHEMA)
+            related = {last_name(part) for part in (*catalog.parts(name), *catalog.partition_of(name))}
+            parents = [
+                other.parent for other in records if other.kind == CHILD and last_name(other.table_name) in related
+            ]
+            parents += [key.to for key in catalog.of(name) if not catalog.resets(key)]
+            owners += set(parents).difference(owners)
+        return owners
+
+    def _leads_to_parent(self, record: SourceRecord, table: str) -> bool:
+        """Return whether ``table`` is the parent in a child record, or inherits that parent's holds."""
+        owners = self._with_owners(table, self._declared)
+        return self.is_absent(record.parent) or any(self._names(record.parent, owner) for owner in owners)
 
     def is_absent(self, recorded: str) -> bool:
         """Return whether no table has a recorded name."""
@@ -302,9 +320,14 @@ class _Sources:
         return not catalog.has_table(recorded.removeprefix(ANY_SCHEMA))
 
     def _has_foreign_key(self, record: SourceRecord, table: str) -> bool:
-        """Return whether a foreign key passes holds on to ``table`` through the columns of a child record."""
+        """Return whether a foreign key on the columns of a child record passes its parent's holds on to ``table``."""
         catalog, columns = self._catalog, set(record.definition.split(","))
-        return any(columns <= set(map(str.lower, key.columns)) and not catalog.resets(key) for key in catalog.of(table))
+        return any(
+            columns <= set(map(str.lower, key.columns))
+            and not catalog.resets(key)
+            and self._leads_to_parent(record, key.to)
+            for key in catalog.of(table)
+        )
 
     def _names(self, recorded: str, table: str) -> bool:
         """Return whether a recorded name refers to ``table``, or to a table that shares rows with it."""

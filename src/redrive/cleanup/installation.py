@@ -18,10 +18,13 @@ from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
+from redrive.cleanup.lost_holds import describe_links, record_new_links, record_policies
 from redrive.cleanup.policy import Holds, RetentionPolicy
-from redrive.cleanup.policy_records import PolicyRecord, blank_policy, build_record, write_records
+from redrive.cleanup.policy_records import PolicyRecord, blank_policy, write_records
+from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import build_graph, guarded_tables
+from redrive.cleanup.table_resolution import record_of
 from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
@@ -146,19 +149,33 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     source_statements, retired = record_hold_sources(catalog, ddl, policies, guards.keys() - unresolved, forget)
     statements += [*source_statements, *triggers.record(trigger_users)]
     adopted = _unrecorded_archives(catalog, set(forget) - set(guards))
-    statements += write_records(ddl, [*map(build_record, graphs), *adopted], catalog.policy_records)
+    record_statements, retired_links = record_policies(catalog, ddl, policies, graphs, forget)
+    statements += [*record_statements, *write_records(ddl, adopted, catalog.policy_records)]
     forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
-    forgotten |= {record.policy.name for record in adopted}
+    forgotten |= {record.policy.name for record in adopted} | set(retired_links)
     return SchemaChange(
         statements=statements,
         publications=publications,
         unguarded=unguarded,
         kept=kept_guards,
-        retired=describe_sources(retired),
+        retired=[
+            *describe_sources(retired),
+            *describe_links(link for links in retired_links.values() for link in links),
+        ],
         forgotten=forgotten,
         backup_roles=ArchiveDdl(db, ddl).backup_roles() if has_archive else (),
         is_archive_upgrade=ddl.exists(ARCHIVE),
     )
+
+
+def extend_record(db: Connection, policy: RetentionPolicy) -> bool:
+    """Record the hold links that have appeared since a policy's installation. Return whether that was possible."""
+    lock_installation(db)
+    catalog = SchemaCatalog(db)
+    if not record_of(catalog, policy) or find_missing_privileges(db, [RequiredPrivilege(POLICY.name, "UPDATE", "")]):
+        return False
+    SchemaChange(record_new_links(catalog, Ddl(db), build_graph(catalog, policy))).apply(db)
+    return True
 
 
 def _unrecorded_archives(catalog: SchemaCatalog, policies: set[str]) -> list[PolicyRecord]:

@@ -77,6 +77,12 @@ class Ownership:
                 with suppress(ConfigError):  # that policy's own check reports it
                     yield replace(declared_path(self._catalog, policy, lineage)[-1], parent=table)
 
+    def declared_references(self, table: str, *, with_set_null: bool) -> Iterator[TableLink]:
+        """Yield the links from a table that any policy declares, and optionally those that this one sets to NULL."""
+        yield from self._declared_links(table)
+        if with_set_null:
+            yield from (link for link in self._set_null_links if self._catalog.overlap(link.table, table))
+
     def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
         """Return whether ``link`` joins the same columns as ``other_link``, to the same parent or its partition."""
         return set(link.pairs) == set(other_link.pairs) and link.parent in self._catalog.parts(other_link.parent)
@@ -140,7 +146,7 @@ class Ownership:
                 unconditional = TableLink(table, link.columns, link.parent, link.referred)
                 if link.where is None or unconditional not in links:
                     links[link] = True
-            self._links[table] = {link: deletes for link, deletes in links.items() if not self._is_excluded(link)}
+            self._links[table] = {link: deletes for link, deletes in links.items() if not self.is_excluded(link)}
         return self._links[table]
 
     def _declared_links(self, table: str) -> Iterator[TableLink]:
@@ -153,7 +159,8 @@ class Ownership:
             ):
                 yield replace(declared_path(catalog, policy, lineage)[-1], table=table)
 
-    def _is_excluded(self, link: TableLink) -> bool:
+    def is_excluded(self, link: TableLink) -> bool:
+        """Return whether the policy lists a link in ``not_owned_by``, or sets it to NULL."""
         return any(
             column in link.columns and self._catalog.overlap(table, link.table)
             for table, column in self._excluded_columns

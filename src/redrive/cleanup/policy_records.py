@@ -1,14 +1,15 @@
 """The record of each installed policy in its swept database: its tables, and the legal holds that protect them.
 
 With this record, holds on archived rows can be evaluated after the policy was removed or its tables were dropped.
+It also shows when a migration has cut rows off from their holds: see :mod:`redrive.cleanup.lost_holds`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -34,6 +35,35 @@ _CLASSES: Final[dict[str, type]] = {
 }
 """The classes in a stored definition, by tag. The tags and the classes' field names are a stored format."""
 _TAGS: Final = {stored_class: tag for tag, stored_class in _CLASSES.items()}
+LinkKind = Literal["owner", "child", "source"]
+
+
+class HoldLink(NamedTuple):
+    """One step of a path from a row to a legal hold. Table names are qualified. The field order is a stored format.
+
+    - ``owner``: rows of ``table`` inherit the holds of the ``parent`` row that they refer to.
+    - ``child``: held rows of ``table`` keep the ``parent`` row that they refer to.
+    - ``source``: the ``holds`` declared for ``parent`` apply to ``table``, which is that table or shares rows with it.
+      ``columns`` are set if the holds match the primary key, because no policy names the key.
+    """
+
+    kind: LinkKind
+    table: str
+    columns: tuple[str, ...]
+    parent: str
+    referred: tuple[str, ...] = ()
+    allows_reset: bool = False
+    """Whether a SET NULL or SET DEFAULT key gives the same protection."""
+    is_declared: bool = False
+    """Whether the link comes from a policy's ``children``, and has no foreign key."""
+    holds: str = ""
+
+    def __str__(self) -> str:
+        rows = f"{self.table}({', '.join(self.columns)})" if self.columns else self.table
+        if self.kind == "source":
+            return f"{rows} has the holds declared for {self.parent} ({self.holds})"
+        parent = f"{self.parent}({', '.join(self.referred)})"
+        return f"{rows} inherits holds from {parent}" if self.kind == "owner" else f"held rows of {rows} keep {parent}"
 
 
 @dataclass(frozen=True)
@@ -48,12 +78,18 @@ class PolicyRecord:
     """The qualified name that each table name resolved to. Empty on SQLite."""
     current_names: Mapping[str, str | None] = field(default_factory=dict)
     """The qualified name that each of those tables has now, or None if it was dropped."""
+    hold_links: Sequence[HoldLink] | None = None
+    """The links through which holds reach its rows, including broken ones. None in a record that 0.7.0 wrote."""
+
+    @property
+    def swept_table(self) -> str:
+        """The policy's table, qualified as it was at installation."""
+        return self.tables.get(self.policy.table, self.policy.table)
 
     def dumps(self) -> str:
         """Return the stored definition."""
-        return json.dumps(
-            {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}, default=_encode
-        )
+        definition = {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}
+        return json.dumps({**definition, "hold_links": self.hold_links}, default=_encode)
 
 
 def blank_policy(name: str, table: str = "", database: str | None = None) -> RetentionPolicy:
@@ -101,7 +137,10 @@ def read_records(db: Connection, *, all_installations: bool = False) -> dict[str
         definition = json.loads(row.definition, object_hook=_decode)
         policy, names = definition["policy"], dict(definition["tables"])
         current_names = dict(zip(names, row.current_names or (), strict=True))
-        records.setdefault(policy.name, []).append(PolicyRecord(policy, definition["nodes"], names, current_names))
+        links = definition.get("hold_links")
+        links = links and [HoldLink(*map(_frozen, link)) for link in links]
+        record = PolicyRecord(policy, definition["nodes"], names, current_names, links)
+        records.setdefault(policy.name, []).append(record)
     return records
 
 
@@ -119,6 +158,13 @@ def write_records(
             yield ddl.render(sa.insert(table).values(**key, definition=definition, relations=f"{{{relations}}}"))
 
 
+def write_links(ddl: Ddl, record: PolicyRecord, links: Iterable[HoldLink]) -> list[str]:
+    """Return the statement that replaces only the links of a stored record, unless they are unchanged."""
+    definition = replace(record, hold_links=sorted(links)).dumps()
+    update = sa.update(ddl.qualified(POLICY)).filter_by(policy=record.policy.name, table_name=record.policy.table)
+    return [] if definition == record.dumps() else [ddl.render(update.values(definition=definition))]
+
+
 def _encode(instance: Any) -> dict[str, Any]:
     values = ((option, getattr(instance, option.name)) for option in fields(instance))
     return {"type": _TAGS[type(instance)]} | {
@@ -126,6 +172,10 @@ def _encode(instance: Any) -> dict[str, Any]:
     }
 
 
+def _frozen(value: Any) -> Any:
+    return tuple(value) if isinstance(value, list) else value
+
+
 def _decode(document: dict[str, Any]) -> Any:
-    values = {name: tuple(value) if isinstance(value, list) else value for name, value in document.items()}
+    values = {name: _frozen(value) for name, value in document.items()}
     return _CLASSES[str(values.pop("type"))](**values) if "type" in values else values

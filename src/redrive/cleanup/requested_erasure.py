@@ -23,7 +23,7 @@ from redrive.cleanup.key_search import KeySearch
 from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.target import SweptDatabase, translate_errors
-from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
 from redrive.ledger.records import Record
 
 _KEY_TYPES: Final = (str, int, bytes, UUID)
@@ -88,9 +88,9 @@ class ArchiveErasure:
         try:
             with translate_errors():
                 yield
-        except InvalidInput:
-            raise
         except RedriveError as exc:
+            if isinstance(exc, InvalidInput) and not isinstance(exc, ConfigError):  # the request itself is wrong
+                raise
             self.problems.append(exc.message if exc.hint is None else f"{exc.message} ({exc.hint})")
 
     def select(self, table: str | None, key: Mapping[str, Any] | None) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -76,6 +76,38 @@ def hold_declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) 
         yield from hold_declarations(policy, (*lineage, child))
 
 
+# A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
+
+
+def applicable_peers(catalog: SchemaCatalog, policy: RetentionPolicy) -> list[RetentionPolicy]:
+    """Return the other policies that name this policy's database, or whose table and columns exist in it."""
+
+    def applies(peer: RetentionPolicy) -> bool:
+        tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
+        columns = {*peer.key_columns, *tenant, *peer.age_columns}
+        return peer.database == policy.database or catalog.has_columns(peer.table, columns)
+
+    return list(filter(applies, (resolve_peer(catalog, policy, peer) for peer in policy.peers)))
+
+
+def applicable_holds(
+    catalog: SchemaCatalog, policy: RetentionPolicy, peers: Sequence[RetentionPolicy]
+) -> list[_Declaration]:
+    """Return the legal holds whose policy names this policy's database, or whose columns exist in it."""
+
+    def applies(declaration: _Declaration) -> bool:
+        holds = declaration.holds
+        if isinstance(holds, RowHold):
+            required_columns = [(declaration.table, as_tuple(holds.column))]
+        else:
+            columns = (*as_tuple(holds.object), *filter(None, (holds.tenant, holds.released, holds.active)))
+            required_columns = [(declaration.table, as_tuple(holds.names)), (holds.table, columns)]
+        same_database = declaration.policy.database == policy.database
+        return same_database or all(catalog.has_columns(table, set(names)) for table, names in required_columns)
+
+    return [declaration for source in (policy, *peers) for declaration in filter(applies, hold_declarations(source))]
+
+
 class _Builder:
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         check_resolved_tables(catalog, policy)
@@ -84,15 +116,9 @@ class _Builder:
         self._catalog = catalog
         self._policy = policy
         self._tenant = tenant_path(catalog, policy)
-        peers = (resolve_peer(catalog, policy, peer) for peer in policy.peers)
-        self._peers = [peer for peer in peers if self._policy_applies(peer)]
+        self._peers = applicable_peers(catalog, policy)
         """The application's other policies for this database, which protect any of their rows that this one reaches."""
-        self._holds = [
-            declaration
-            for source_policy in (policy, *self._peers)
-            for declaration in hold_declarations(source_policy)
-            if self._hold_applies(declaration)
-        ]
+        self._holds = applicable_holds(catalog, policy, self._peers)
         self._nullified: list[TableLink] = []
         """Foreign keys that the database resets when a row is deleted (SET NULL or SET DEFAULT)."""
         self._altered_tables: list[str] = []
@@ -139,33 +165,15 @@ class _Builder:
         unique = catalog.is_unique(root.table, key)
         deleted_tables = tuple({part for node in order for part in catalog.parts(node.table) if policy.deletes})
         catalog_info = catalog.types, catalog.is_postgres, catalog.expression_types
-        return Graph(
+        graph = Graph(
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
         )
+        return replace(graph, altered_tables=tuple(self._altered_tables))
 
     def protecting_tables(self) -> list[str]:
         """Return the tables that the policy changes, and those that own their rows."""
         tables = [node.table for node in self.build().nodes]
         return self._ownership.with_owners([*tables, *self._altered_tables])
-
-    # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
-
-    def _policy_applies(self, peer: RetentionPolicy) -> bool:
-        """Return whether another policy applies here: it names this database, or its table and columns exist in it."""
-        tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
-        columns = {*peer.key_columns, *tenant, *peer.age_columns}
-        return peer.database == self._policy.database or self._catalog.has_columns(peer.table, columns)
-
-    def _hold_applies(self, declaration: _Declaration) -> bool:
-        """Return whether a legal hold applies here: its policy names this database, or its columns exist in it."""
-        holds = declaration.holds
-        if isinstance(holds, RowHold):
-            required_columns = [(declaration.table, as_tuple(holds.column))]
-        else:
-            columns = (*as_tuple(holds.object), *filter(None, (holds.tenant, holds.released, holds.active)))
-            required_columns = [(declaration.table, as_tuple(holds.names)), (holds.table, columns)]
-        same_database = declaration.policy.database == self._policy.database
-        return same_database or all(self._catalog.has_columns(table, set(names)) for table, names in required_columns)
 
     # The tree
 

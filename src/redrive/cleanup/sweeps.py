@@ -24,8 +24,10 @@ from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.hold_sources import has_undeclared_holds
 from redrive.cleanup.impact import Impact, short_period
+from redrive.cleanup.installation import extend_record
 from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
+from redrive.cleanup.lost_holds import RECORD_LINKS_HINT
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rehearsal import PolicyRehearsal, rehearse_policy
@@ -311,11 +313,18 @@ class Sweeps:
         return sweep_view
 
     def _require_ready(self, policy: RetentionPolicy) -> None:
-        """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps."""
+        """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
+
+        Also record the links to legal holds that are new since the installation, if this role may.
+        """
         for finding in self._check(policy.name, read_only=False):
             if finding.stops:
                 self._protect_undeclared_holds(policy)
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+            if finding.hint == RECORD_LINKS_HINT and current_dry_run() is None:
+                with self._targets.for_policy(policy).write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+                    if not extend_record(db, policy):
+                        _log.warning("%s: %s; %s", policy.name, finding.what, finding.hint)
 
     def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
         """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""

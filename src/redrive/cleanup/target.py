@@ -18,7 +18,9 @@ from sqlalchemy.pool import QueuePool
 
 from redrive.cleanup import identifiers
 from redrive.cleanup.hold_sources import check_hold_sources
+from redrive.cleanup.lost_holds import check_hold_links
 from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
@@ -196,7 +198,9 @@ class SweptDatabase:
         if cache is None or cache.is_stale():
             with self.read_transaction() as db:
                 check_installed(db, policy)
-                cache = self._statements[policy] = _StatementCache(Rows.reflect(db, policy))
+                rows = Rows.reflect(db, policy)
+                check_hold_links(SchemaCatalog(db), rows.graph)
+                cache = self._statements[policy] = _StatementCache(rows)
         return cache.for_this_thread()
 
     def checked_rows(self, policy: RetentionPolicy) -> Rows:
