@@ -201,7 +201,7 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
         return row
     if tenant is DEFAULT_TENANT and (tenant_scope is None or len(tenant_scope) != 1):
         tenant_scope = frozenset({"default"}) & (tenant_scope or {"default"})
-    rows = _filter_subscribers(tx, actor, _destinations_named(tx, name, tenant_scope))
+    rows = _filter_subscribers(tx, actor, destinations_named(tx, name, tenant_scope))
     if len(rows) > 1:
         owners = sorted(row.tenant for row in rows)
         raise InvalidInput(
@@ -258,7 +258,8 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
     return row.destination_id
 
 
-def _destinations_named(tx: Tx, name: str, tenant_scope: Collection[str] | None) -> list[DestinationRow]:
+def destinations_named(tx: Tx, name: str, tenant_scope: Collection[str] | None) -> list[DestinationRow]:
+    """List the destinations with a name in some tenants, or in all, including removed ones."""
     if tenant_scope is None:
         return [DestinationRow._make(row) for row in tx.rows(sql("destinations_named"), (name,))]
     return [row for tenant in tenant_scope if (row := destinations.find_by_name(tx, tenant, name)) is not None]

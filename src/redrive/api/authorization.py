@@ -16,7 +16,7 @@ from redrive._compat import lazy_names
 from redrive.access import lookup
 from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_text
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label
 from redrive.errors import Forbidden, InvalidInput
@@ -192,7 +192,11 @@ DestinationName = Annotated[
 _GATE_KINDS: Final = {kind.label: kind for kind in GateKind}
 _GATE_SCHEMA: Final[Mapping[str, Any]] = {
     "type": "object",
-    "properties": {"kind": {"type": "string", "enum": list(_GATE_KINDS)}, "name": {"type": "string", "maxLength": 200}},
+    "properties": {
+        "kind": {"type": "string", "enum": list(_GATE_KINDS)},
+        "name": {"type": "string", "maxLength": 200},
+        "as_is": {"type": "boolean", "description": "Select the job destination with this name, even if it is unused."},
+    },
     "required": ["kind"],
     "additionalProperties": False,
 }
@@ -200,7 +204,7 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
 
 def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
     """Parse the scope of a limit or pause, such as one tenant or one destination."""
-    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS or not value.keys() <= {"kind", "name"}:
+    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS or value.keys() - _GATE_SCHEMA["properties"]:
         raise InvalidInput(
             f"{param} must be an object with a kind and a name",
             param=param,
@@ -211,7 +215,9 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
         if name != "":
             raise InvalidInput('omit name when kind is "all"', param=f"{param}.name")
         return Gate(kind)
-    return Gate(kind, check_label(name, f"{param}.name"))
+    if not isinstance(as_is := value.get("as_is", False), bool):
+        raise InvalidInput(f"{param}.as_is must be true or false", param=f"{param}.as_is")
+    return (LiteralGate if as_is else Gate)(kind, check_label(name, f"{param}.name"))
 
 
 AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the limit.")]

@@ -73,9 +73,10 @@ def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead:
             hint = f"{suggestion}--as-is accepts a name that has no deliveries yet{restriction}"
             raise NotFound(message, param=gate.kind.label, hint=hint)
         session.out.warn(f"{message}: the limit will apply from its first delivery. {suggestion}".rstrip())
-    if resolution.other and options["as_is"]:
+    if resolution.other and resolved_gate == gate:
         session.out.warn(
-            f"this affects only the job destination {gate.name}; for the webhook destination, omit --as-is"
+            f"this affects only the job destination {gate.name}; "
+            "for the webhook destination, pass --tenant without --as-is"
         )
     elif resolution.other:
         session.out.warn(f"this affects only the webhook destination {gate.name}; for the job destination, add --as-is")
@@ -83,7 +84,7 @@ def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead:
 
 
 def resolve_gates(session: CliSession, options: Mapping[str, Any]) -> Sequence[Gate]:
-    """Return the limit scopes that the options can mean: a webhook destination precedes a job destination."""
+    """Return the limit scopes that the options can mean, best match first."""
     gate = _gate_from_options(options)
     return session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"]).gates
 

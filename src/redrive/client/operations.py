@@ -13,7 +13,7 @@ from redrive.client.http import format_path
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.delivery import Disposition
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import Key
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
@@ -222,6 +222,8 @@ class RemoteNaming(RemoteService):
         if gate.kind is GateKind.DESTINATION and tenant is not None:
             path = format_path("/destinations/{destination}", destination=gate.name)
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
+        elif gate.kind is GateKind.DESTINATION and as_is:
+            gate = LiteralGate(*gate)
         # Report the scope as known, with no similar name to suggest and no clash with a job destination's name.
         return ResolvedScopes((gate,), (True,), None, False)
 
@@ -302,6 +304,7 @@ class RemotePausing(RemoteService):
         return self._http.acting_as(actor).post(path, {"reason": reason})["hold"] is None
 
 
-def gate_params(gate: Gate) -> dict[str, str]:
+def gate_params(gate: Gate) -> dict[str, Any]:
     """Convert a scope to request format."""
-    return {"kind": gate.kind.label, **({"name": gate.name} if gate.name else {})}
+    params = {"kind": gate.kind.label, **({"name": gate.name} if gate.name else {})}
+    return {**params, "as_is": True} if isinstance(gate, LiteralGate) else params

@@ -19,7 +19,7 @@ from starlette.responses import HTMLResponse, RedirectResponse
 from redrive import __version__
 from redrive.console import formatting
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import GateKind, LiteralGate
 from redrive.domain.hints import HintBuilder
 from redrive.errors import RedriveError
 from redrive.hints import current_hints
@@ -290,7 +290,7 @@ class UserContext(RequestContext):
         """
         if not name and kind != "all":
             return None
-        return self.app.operations.pausing.in_doubt(Gate(GateKind[kind.upper()], name), actor=self.actor)
+        return self.app.operations.pausing.in_doubt(LiteralGate(GateKind[kind.upper()], name), actor=self.actor)
 
     def destination_label(self, destination: str) -> str:
         """Return a destination's display name: ``orders``, or ``orders of tenant acme`` if the name is ambiguous."""

@@ -81,13 +81,23 @@ class WhenFull(enum.IntEnum):
 
 
 class Gate(NamedTuple):
-    """The scope of a limit. ``name`` is a handler, destination ID, tenant or credential scope, or empty for all."""
+    """The scope of a limit. ``name`` is a handler, destination, tenant or credential scope, or empty for all.
+
+    Identify a customer's webhook destination by its ID. A name selects a job destination or, if no job has used the
+    name, a webhook destination of the ``default`` tenant.
+    """
 
     kind: GateKind
     name: str = ""
 
     def __str__(self) -> str:
         return "everything" if self.kind is GateKind.ALL else f"{self.kind.label} {self.name}"
+
+
+class LiteralGate(Gate):
+    """A scope exactly as it is stored. Its name is never taken for the name of a webhook destination."""
+
+    __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)

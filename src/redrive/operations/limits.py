@@ -6,15 +6,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from redrive.access import lookup
 from redrive.access.declaration import operation
-from redrive.domain.actor import Role, has_limited_scope
-from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
+from redrive.access.destination_gates import effective_gate
+from redrive.domain.actor import Role
+from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state, gates
+from redrive.ledger.limits import destination_state, gate_names, gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
@@ -29,8 +29,8 @@ class Limits:
     Each change is recorded in the audit log and applies to all workers once the call returns. Methods block.
 
     ``configured`` holds the application's limits, which apply unless an operator overrides them. It identifies
-    destinations by ID or name. A name applies separately to each webhook destination with that name in any tenant or,
-    if there is none, to the job destination with that name.
+    destinations by ID or name. A name applies separately to each webhook destination with that name in any tenant. It
+    also applies to the job destination with that name, if jobs have used it or no webhook destination has the name.
     """
 
     def __init__(self, ledger: Ledger, configured: Mapping[Gate, Limit] | None = None) -> None:
@@ -68,6 +68,7 @@ class Limits:
         Raises:
             Conflict: The current limit differs from ``seen``.
             InvalidInput: No field was given, or the limit is not valid for this scope.
+            NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
         self._check_scope(gate, actor)
         if reason is not None:
@@ -81,8 +82,10 @@ class Limits:
 
         def write(tx: Tx, now: int) -> GateView:
             tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
-            before = current = gates.get_limit(tx, gate)
-            _check_unchanged(gate, seen, before)
+            only_removes = all(value is None for value in changes.values())
+            scope = effective_gate(tx, actor, gate, is_stored=only_removes and _has_limit(tx, gate))
+            before = current = gates.get_limit(tx, scope)
+            _check_unchanged(scope, seen, before)
             if "rate" in changes:
                 current = replace(current, burst=None, rate=None)
             if "max_waiting" in changes and changes["max_waiting"] is None:
@@ -90,9 +93,9 @@ class Limits:
             new_limit = replace(current, **changes)
             if new_limit.empty and not before.empty:
                 return gates.clear_limit(
-                    tx, now, gate, actor=actor, reason=reason, configured=self._configured_by_id(tx)
+                    tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
                 )
-            return gates.set_limit(tx, now, gate, new_limit, actor=actor, reason=reason)
+            return gates.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
 
@@ -117,10 +120,11 @@ class Limits:
             check_reason(reason)
 
         def write(tx: Tx, now: int) -> None:
+            scope = effective_gate(tx, actor, gate, is_stored=_has_limit(tx, gate))
             if seen is not None:
                 tx.rows(sql("gates_lock"))
-                _check_unchanged(gate, seen, gates.get_limit(tx, gate))
-            gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._configured_by_id(tx))
+                _check_unchanged(scope, seen, gates.get_limit(tx, scope))
+            gates.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx))
 
         self._ledger.transact_sync(write)
 
@@ -140,8 +144,11 @@ class Limits:
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> None:
-            breaker_closed = gate.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, gate.name)
-            gates.unblock(tx, now, gate, actor=actor, reason=reason, closed=breaker_closed)
+            row = gates.load_row(tx, gate)
+            is_blocked = row is not None and (row.blocked_until > now or row.breaker != Breaker.CLOSED)
+            scope = effective_gate(tx, actor, gate, is_stored=is_blocked)
+            breaker_closed = scope.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, scope.name)
+            gates.unblock(tx, now, scope, actor=actor, reason=reason, closed=breaker_closed)
 
         self._ledger.transact_sync(write)
 
@@ -153,11 +160,9 @@ class Limits:
         )
 
     def _check_scope(self, gate: Gate, actor: str) -> None:
-        """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, that the actor may control."""
+        """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
         gates.validate_limit(gate, Limit())
         check_label(actor, "actor")
-        if has_limited_scope(actor):
-            self._ledger.read_sync(lambda tx: lookup.resolve_gate(tx, actor, gate))
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
@@ -174,8 +179,15 @@ class Limits:
         return resolved_limits | {
             gate: limit
             for gate, limit in self._configured.items()
-            if gate.kind is not GateKind.DESTINATION or gate.name not in ids_by_name
+            if gate.kind is not GateKind.DESTINATION
+            or gate.name not in ids_by_name
+            or gate_names.is_job_destination(tx, gate.name)
         }
+
+
+def _has_limit(tx: Tx, gate: Gate) -> bool:
+    row = gates.load_row(tx, gate)
+    return row is not None and row.origin is not None
 
 
 def _check_unchanged(gate: Gate, expected: Limit | None, current: Limit) -> None:

@@ -8,8 +8,9 @@ from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.destination_gates import candidate_gates, named_webhooks
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names
@@ -68,11 +69,15 @@ class Naming:
         """
 
         def query(tx: Tx) -> ResolvedScopes:
-            if gate.kind is not GateKind.DESTINATION or as_is:
+            is_destination = gate.kind is GateKind.DESTINATION
+            if not is_destination:
                 gates = [lookup.resolve_gate(tx, actor, gate)]
-                is_ambiguous = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
+            elif as_is or isinstance(gate, LiteralGate):
+                gates = [lookup.resolve_gate(tx, actor, LiteralGate(*gate))]
             else:
-                gates, is_ambiguous = _destination_scopes(tx, actor, gate, tenant), False
+                gates = candidate_gates(tx, actor, gate, tenant)
+            is_job_destination = is_destination and destinations_table.find(tx, gates[0].name) is None
+            is_ambiguous = is_job_destination and bool(named_webhooks(tx, actor, gate.name))
             in_use = tuple(gate_names.is_known_name(tx, scope) for scope in gates)
             suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else gate_names.suggest_name(tx, gate)
             return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
@@ -110,17 +115,3 @@ class Naming:
             InvalidInput: Several destinations have this name, and ``tenant`` and ``handler`` do not select one.
         """
         return self._ledger.read_sync(lambda tx: lookup.destination_key(tx, actor, name, tenant, handler))
-
-
-def _destination_scopes(tx: Tx, actor: str, gate: Gate, tenant: str | None) -> list[Gate]:
-    """Return the limit scopes (``Gate``) that a destination's name can refer to.
-
-    The registered webhook destination comes first, by ID. The name itself follows, because jobs can use any name as
-    their destination.
-    """
-    if (
-        tenant is not None or gate.name.startswith("dst_") or not is_unrestricted_actor(actor)
-    ):  # tenants share job destinations
-        return [Gate(gate.kind, lookup.resolve_destination(tx, actor, gate.name, tenant).destination_id)]
-    row = lookup.find_destination(tx, actor, gate.name)
-    return [gate] if row is None else [Gate(gate.kind, row.destination_id), gate]

@@ -9,6 +9,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.destination_gates import effective_gate
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
@@ -69,12 +70,13 @@ class Pausing:
 
         Raises:
             Conflict: The scope is already paused and ``replace`` is false.
+            NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
         check_reason(reason)
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            scope = lookup.resolve_gate(tx, actor, gate)
+            scope = effective_gate(tx, actor, gate)
             return pauses.create_pause(
                 tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
             )
@@ -103,7 +105,8 @@ class Pausing:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            return pauses.resume(tx, now, lookup.resolve_gate(tx, actor, gate), actor=actor, reason=reason)
+            scope = effective_gate(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
+            return pauses.resume(tx, now, scope, actor=actor, reason=reason)
 
         ended_pause = self._ledger.transact_sync(write, "operator")
         chunks = 0
@@ -140,8 +143,10 @@ class Pausing:
                 scope = lookup.resolve_gate(tx, actor, gate)
             except (Forbidden, NotFound):
                 return None
+            now = self._ledger.estimate()
+            scope = effective_gate(tx, actor, scope, is_stored=pauses.is_paused(tx, now, scope))
             if paused:
-                pauses.find(tx, self._ledger.estimate(), scope)
+                pauses.find(tx, now, scope)
             return doubts.count_in_scope(tx, scope)
 
         return self._ledger.read_sync(query)

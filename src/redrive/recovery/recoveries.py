@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor, role_of, tenants_of
-from redrive.domain.gates import Breaker, GateKind, Rate
+from redrive.domain.gates import Breaker, GateKind, LiteralGate, Rate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import SECOND
@@ -275,7 +275,7 @@ class Recoveries:
         for block in blocks:
             if block.state == PAUSED:
                 with suppress(NotFound):  # the pause has just ended
-                    self._resume(block.gate, reason=reason, actor=actor)
+                    self._resume(LiteralGate(*block.gate), reason=reason, actor=actor)
             else:
                 self._enable(block.name, reason=reason, actor=actor)
 

@@ -13,7 +13,7 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, check_match, paginate
 from redrive.api.routes.work import Time
-from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
+from redrive.domain.gates import Gate, GateKind, Limit, LiteralGate, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.why import Insight
@@ -127,7 +127,7 @@ def _resolve_gate(caller: Caller, gate: Gate) -> Gate:
     Raises :class:`NotFound` if the ledger has no record of it, since pausing it would have no effect.
     """
     resolution = caller.app.operations.naming.resolve(gate, actor=caller.actor)
-    if not resolution.seen[0]:
+    if not resolution.seen[0] and not isinstance(gate, LiteralGate):
         suggestion = None if resolution.near is None else f"did you mean {resolution.near}?"
         raise NotFound(f"unknown {gate}", param="gate.name", hint=suggestion)
     return resolution.gates[0]

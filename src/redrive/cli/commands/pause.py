@@ -108,7 +108,10 @@ def pause(
         session.out.document(gate_json(session, new_pause))
         return 0
     session.out.line(verbatim(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at)))
-    scope_options = gate_options(new_pause.kind, new_pause.name, session.operations.destination_names())
+    # The name alone may select a job destination, so keep the ID unless the name alone was enough.
+    needs_id = options["tenant"] is not None or is_id(options["destination"] or "")
+    names = {} if needs_id else session.operations.destination_names()
+    scope_options = gate_options(new_pause.kind, new_pause.name, names)
     session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
     return 0
 

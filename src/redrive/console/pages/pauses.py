@@ -10,7 +10,7 @@ from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import GateKind, LiteralGate
 from redrive.errors import InvalidInput
 from redrive.ledger.records import PauseView
 
@@ -61,6 +61,6 @@ def resume(visit: UserContext) -> Response:
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:
         raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
-    gate = Gate(kind, visit.form.get("name", ""))
+    gate = LiteralGate(kind, visit.form.get("name", ""))
     visit.app.operations.pausing.resume(gate, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.redirect("/")

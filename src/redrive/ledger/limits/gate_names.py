@@ -126,6 +126,11 @@ def is_known_name(tx: Tx, gate: Gate) -> bool:
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
 
 
+def is_job_destination(tx: Tx, name: str) -> bool:
+    """Return whether any job in the ledger has a destination with this name."""
+    return bool(tx.rows(sql("destination_has_deliveries"), (name,))[0][0])
+
+
 def list_tenants(tx: Tx) -> list[str]:
     """Return the names of the tenants that the ledger knows, including at most 10,000 taken from deliveries."""
     return [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]

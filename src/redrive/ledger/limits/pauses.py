@@ -187,6 +187,12 @@ def is_erasure_pause(tx: Tx, gate: Gate, reason: str) -> bool:
     return is_marked and bool(tx.rows(sql("tenant_erasure_running"), (gate.name,)))
 
 
+def is_paused(tx: Tx, now: int, gate: Gate) -> bool:
+    """Return whether a scope has an active pause of its own."""
+    pause = _pause_of_scope(tx, gate)
+    return pause is not None and pause.in_force(now)
+
+
 def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
     pause = _pause_of_scope(tx, gate)

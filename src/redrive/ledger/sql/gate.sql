@@ -67,6 +67,10 @@ SELECT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2) OR CASE ?1
   ELSE EXISTS (SELECT 1 FROM destination WHERE credential = ?2)
 END
 
+-- name: destination_has_deliveries
+-- $1 a job destination's name, or a webhook destination's ID
+SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
+
 -- name: gate_names (postgres)
 -- Known scope names of one kind, including at most 10,000 taken from deliveries. $1 kind
 WITH RECURSIVE
