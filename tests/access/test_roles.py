@@ -53,6 +53,7 @@ def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: Led
             tokens.authenticate(invalid_secret)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tokens")
 def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
@@ -160,6 +161,7 @@ def test_replay_plan_diff_omits_new_dead_letters_of_tenants_the_user_cannot_acce
     assert plans.diff(plan.id).new == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("roles-in-use-cases")
 def test_replay_is_hidden_from_a_user_who_cannot_access_all_of_its_tenants(harness: LedgerHarness) -> None:
     create_dead_letter(harness, "acme")
@@ -196,6 +198,7 @@ def test_replay_is_hidden_from_a_user_who_cannot_access_all_of_its_tenants(harne
     assert [view.id for view in plans.list(actor=ada)] == [own_plan.id]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-event-types", "roles-in-use-cases")
 def test_event_type_scope_limits_search_counts_and_replays(harness: LedgerHarness) -> None:
     types = ["order.paid", "order.refund.partial", "Order.paid", "order_s.paid", "invoice.sent"]

@@ -52,6 +52,7 @@ def test_url_is_public_wherever_it_is_mounted(app, site, path):
     assert get(Router([Mount("/ops", site(app, resolve_actor=lambda request: None))]), f"/ops{path}") == OK
 
 
+@pytest.mark.slow
 def test_due_work_needs_a_worker_that_can_run_it(app, clock):
     console = Console(app)
     assert get(console) == OK
@@ -69,6 +70,7 @@ def test_due_work_needs_a_worker_that_can_run_it(app, clock):
     assert get(console, "/healthz?require_worker") == OK
 
 
+@pytest.mark.slow
 @sqlite_only
 def test_dead_letters_pauses_and_one_tenants_incident_are_healthy(app, clock):
     stop_sequence(app)

@@ -23,7 +23,7 @@ from redrive.hints import use_hints
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 
-pytestmark = pytest.mark.promise("alerts-delivered")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-delivered")]
 sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 
 

@@ -33,6 +33,7 @@ def test_slack_is_recognised_by_its_host_or_prefix():
     assert [Redrive(alerts=url).alerts.is_slack for url in urls] == [True, True, False, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [URL, "env:ALERTS_URL"])
 def test_config_and_check_hide_the_url(tmp_path, value):
     (tmp_path / "redrive.toml").write_text(f'alerts = "{value}"\n')
@@ -44,6 +45,7 @@ def test_config_and_check_hide_the_url(tmp_path, value):
     assert "s3cr3t" not in f"{load({})} {load({}).alerts!r}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["page", "env:MISSING_ALERTS_URL"])
 def test_missing_target_fails_the_check_and_the_worker(value):
     ok("init")

@@ -52,6 +52,7 @@ def test_brief_incidents_and_warnings_raise_nothing(timeline):
         assert timeline.run(30, [pause, blocker("mail", "unserved")]) + timeline.run(10, [pause]) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", ["failing", "secrets_expired"])
 def test_ten_thousand_endpoints_give_one_alert_and_a_small_state(timeline, code):
     [opened] = timeline.run(120, endpoints(range(10_000), code))
@@ -60,12 +61,14 @@ def test_ten_thousand_endpoints_give_one_alert_and_a_small_state(timeline, code)
     assert [notice["status"] for notice in timeline.run(600)] == ["resolved"]
 
 
+@pytest.mark.slow
 def test_slowly_spreading_outage_gives_a_handful_of_alerts(timeline):
     failing, counts = endpoints(range(10_000)), [2**power for power in range(15)]
     notices = [notice for count in (*counts, *reversed(counts)) for notice in timeline.run(60, failing[:count])]
     assert [notice["status"] for notice in notices + timeline.run(600)] == ["opened"] * 5 + ["resolved"] * 5
 
 
+@pytest.mark.slow
 def test_churn_of_customer_endpoints_neither_spams_nor_delays_other_incidents(timeline):
     rng, notices = random.Random(1), []
     for _ in range(144):  # one day

@@ -78,6 +78,7 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
     assert {route.role for route in routes()} >= {Role.VIEWER, Role.OPERATOR, Role.APPROVER}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-access")
 def test_denied_request_is_audited(access_rig: ApiRig) -> None:
     access_rig.person("eve", Role.VIEWER).post("/events", 403, events=VALUES["events"])
@@ -87,6 +88,7 @@ def test_denied_request_is_audited(access_rig: ApiRig) -> None:
     assert mentions(refusal.change, "viewer cannot")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-mounts")
 def test_host_application_can_authenticate_requests(access_rig: ApiRig) -> None:
     """As at the console, and with the same function."""
@@ -261,6 +263,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
     assert outputs[0] == outputs[1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-access", "roles-in-use-cases")
 def test_only_a_global_admin_can_start_a_sweep(access_rig: ApiRig) -> None:
     """Whichever tenant a job, a schedule or a dead delivery says."""
@@ -314,6 +317,7 @@ def test_tenant_parameter_is_required_only_if_the_token_has_several_tenants(acce
     assert multi_tenant.get("/deliveries", tenant="zoe")["items"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-tenants", "console-tenants")
 def test_pagination_continues_after_the_cursor_row_is_purged(
     access_rig: ApiRig, monkeypatch: pytest.MonkeyPatch

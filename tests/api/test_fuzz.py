@@ -50,6 +50,7 @@ def fuzz_all_routes(api_rig: ApiRig, examples: int) -> int:
     return answered
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-never-500")
 def test_fuzzed_requests_conform_to_the_openapi_schema(database: str) -> None:
     with console_rig(database) as console:

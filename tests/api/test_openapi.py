@@ -12,6 +12,8 @@ import pytest
 from redrive.api.openapi import format_document, openapi
 from redrive.api.router import routes
 
+pytestmark = pytest.mark.slow
+
 FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
 
 

@@ -44,6 +44,7 @@ def api_rig(tmp_path: Path) -> Iterator[ApiRig]:
         yield ApiRig(console)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-accepts-once")
 def test_publish_is_idempotent_and_a_different_payload_conflicts(api_rig: ApiRig) -> None:
     ada = api_rig.person()
@@ -81,6 +82,7 @@ def test_enqueue_is_idempotent_by_key_and_errors_name_the_invalid_job(api_rig: A
     assert ada.post("/jobs", 422, jobs=[job])["code"] == "unknown_handler"
 
 
+@pytest.mark.slow
 def test_pagination_returns_every_item_once(api_rig: ApiRig) -> None:
     ada = api_rig.person()
     ids = api_rig.night.publish(7, "default")
@@ -103,6 +105,7 @@ def test_pagination_returns_every_item_once(api_rig: ApiRig) -> None:
     assert ada.get("/deliveries", 422, after=legacy_cursor)["param"] == "after"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-recovery")
 def test_replay_runs_after_a_second_user_approves(api_rig: ApiRig) -> None:
     ada, ben, eve = (
@@ -319,6 +322,7 @@ def test_approval_rule_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
     assert put("never", second.headers["etag"]).json()["approve_over"] is None
 
 
+@pytest.mark.slow
 def test_every_list_resumes_from_its_cursor(api_rig: ApiRig, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also where what stood at its end is gone by then."""
     console = api_rig.night
@@ -362,6 +366,7 @@ def test_only_a_global_admin_can_reference_server_secrets(api_rig: ApiRig) -> No
     assert tenant_admin.post("/destinations", name="plain", settings={"url": "https://example.com/b"})["enabled"]
 
 
+@pytest.mark.slow
 def test_destination_test_endpoint_sends_a_real_http_request(api_rig: ApiRig, tmp_path: Path) -> None:
     ada = api_rig.person()
     with Receiver(tmp_path) as receiver:
@@ -398,6 +403,7 @@ def test_pauses_and_limits_can_be_set_and_cleared(api_rig: ApiRig) -> None:
     assert ada.post("/limits/unblock", 404, gate=gate, reason="x")["code"] == "not_found"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-operates")
 def test_monitoring_routes_report_deliveries_and_workers(api_rig: ApiRig) -> None:
     ada = api_rig.person()
@@ -484,6 +490,7 @@ def test_api_previews_and_runs_a_sweep_and_paginates_its_results(tmp_path: Path)
     shop.engine.dispose()
 
 
+@pytest.mark.slow
 def test_api_mounts_with_the_console_under_a_path_prefix(api_rig: ApiRig) -> None:
     combined = beside(api_rig.api, Console(api_rig.night.app))
     mounted = TestClient(Starlette(routes=[Mount("/redrive", combined)]))

@@ -123,6 +123,7 @@ def test_fsync_off_fails_the_check_except_on_neon(database: str) -> None:
     assert check() == (0, "warning")
 
 
+@pytest.mark.slow
 def test_pooled_mode_sends_no_statement_that_pins_rds_proxy(database: str, postgres: PostgresServer) -> None:
     url = f"{database}?pooled=on"
     with Redrive(url) as app:

@@ -91,6 +91,7 @@ def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client
     assert len(client.operations.dead_letters().items) == 1
 
 
+@pytest.mark.slow
 def test_console_client_and_cli_name_the_operator_who_confirmed_that_a_delivery_took_effect(
     testbed: ConsoleRig, client: Client
 ) -> None:

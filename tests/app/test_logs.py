@@ -29,6 +29,8 @@ from redrive.console.application import PAGES
 from redrive.domain.actor import Role
 from redrive.logs import JsonFormatter
 
+pytestmark = pytest.mark.slow
+
 PLANTED = "planted"
 APP = """
 import logging
@@ -62,7 +64,6 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-@pytest.mark.slow
 @pytest.mark.promise("logs-as-json")
 def test_json_log_lines_identify_their_delivery(shop: Path) -> None:
     ok("init", "--app", "shop:app")

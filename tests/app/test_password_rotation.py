@@ -176,6 +176,7 @@ def test_django_worker_recovers_from_a_rejected_password(
     assert SECRET not in project.log.read_text()
 
 
+@pytest.mark.slow
 def test_password_file_is_read_for_each_connection(login: Login, tmp_path: Path) -> None:
     passfile = tmp_path / "pgpass"
     passfile.touch(0o600)

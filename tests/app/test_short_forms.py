@@ -139,6 +139,7 @@ def test_max_attempts_overrides_only_that_part_of_the_default_policy():
         app.handler("other", max_attempts=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interface", ["app", "client"])
 def test_dead_letters_are_listed_and_recovered(app, interface, request):
     backend, addresses = request.getfixturevalue(interface), {}
@@ -174,6 +175,7 @@ def test_creating_a_ledger_reports_once_that_retention_is_off(tmp_path, retentio
         assert sum("retention" in line for line in lines) == (app.retention is None) == (retention is None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_permanent_failure_shows_its_reason_or_the_setting_that_stores_it(app, is_stored):
     @app.task(name="bill", store_error_message=is_stored)

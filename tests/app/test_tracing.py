@@ -67,6 +67,7 @@ def attributes_of(span: ReadableSpan) -> dict[str, Any]:
     return dict(span.attributes or {})
 
 
+@pytest.mark.slow
 @pytest.mark.promise("traces-from-publish-to-request")
 def test_one_trace_goes_from_the_publish_to_the_receivers_request(
     endpoint: Receiver, spans: Spans, provider: TracerProvider
@@ -95,6 +96,7 @@ def test_one_trace_goes_from_the_publish_to_the_receivers_request(
     assert attributes_of(post)["http.response.status_code"] == 200
 
 
+@pytest.mark.slow
 @pytest.mark.promise("traces-link-replays")
 def test_replay_starts_a_new_trace_linked_to_the_first(endpoint: Receiver, spans: Spans) -> None:
     endpoint.answers["/hooks"] = 500

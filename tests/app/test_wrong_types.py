@@ -249,6 +249,7 @@ def rig(request, tmp_path):
         yield opened
 
 
+@pytest.mark.slow
 def test_object_in_place_of_a_name_or_id_is_not_reported_as_a_database_error(rig):
     app = rig.app
     task = app.task(name="bill")(lambda: None)
@@ -267,6 +268,7 @@ def test_object_in_place_of_a_name_or_id_is_not_reported_as_a_database_error(rig
             assert caught.value.param == name
 
 
+@pytest.mark.slow
 def test_integer_tenant_selects_the_same_work_in_operations_and_filters(rig):
     app = rig.app
 

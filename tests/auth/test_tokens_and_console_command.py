@@ -27,6 +27,7 @@ def wait_for_stderr_line(process: object, text: str) -> str:
     return next(line for line in lines if text in line)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-beside-up", "console-closed")
 def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy_socket:  # somebody has the usual address: another one is told

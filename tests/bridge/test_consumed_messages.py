@@ -188,6 +188,7 @@ def test_unwrap_sns_passes_the_inner_message_and_its_attributes(
     assert log.getvalue().count("'id'") == 1  # the message without the key is reported
 
 
+@pytest.mark.slow
 @pytest.mark.promise("consume-group-order")
 @pytest.mark.parametrize(
     ("app", "count"),

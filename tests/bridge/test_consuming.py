@@ -26,6 +26,8 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
 from redrive.runtime.consuming import Consumers
 
+pytestmark = pytest.mark.slow
+
 APP = """
 from redrive import Policy, Redrive
 from redrive.worker.settings import WorkerSettings
@@ -124,7 +126,6 @@ def test_redelivered_broker_message_is_deduplicated_and_gets_no_extra_attempts(s
     assert (source.remaining(), source.dead_bodies()) == (0, [])
 
 
-@pytest.mark.slow
 @only("rabbitmq")
 def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_the_same_id(
     source: Source, app: Redrive
@@ -139,7 +140,6 @@ def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_t
     assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("redis")
 def test_a_job_that_delays_an_idle_workers_exit_does_not_restart_its_consumers(
     source: Source, app: Redrive, monkeypatch: Any
@@ -222,7 +222,6 @@ def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive
     assert sorted(payload for _, payload in attempts) == list(range(25))
 
 
-@pytest.mark.slow
 @only("rabbitmq")
 def test_a_long_pause_returns_prefetched_messages(source: Source, app: Redrive, monkeypatch: Any) -> None:
     monkeypatch.setattr("redrive.bridge.consumer._DISCONNECT_S", 0.1)
@@ -340,7 +339,6 @@ def test_queues_page_is_shown_only_to_users_with_access_to_all_tenants(source: S
         assert rig.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("rabbitmq")
 def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Source, app: Redrive) -> None:
     start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
@@ -400,7 +398,6 @@ def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Re
     assert requests <= {(action, statement["Resource"]) for statement in statements for action in statement["Action"]}
 
 
-@pytest.mark.slow
 @only("redis-stream")
 def test_invalid_queue_names_options_and_handlers_are_reported(source: Source) -> None:
     source.create(consume="shipp")

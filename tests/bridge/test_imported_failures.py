@@ -207,6 +207,7 @@ def test_retention_deletes_the_failure_of_a_discarded_import(rig: FailureRig) ->
     assert rig.harness.ask("SELECT count(*) FROM @attempt") == [(0,)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("import-keeps-group-order")
 def test_fifo_group_is_replayed_in_order_even_after_its_first_messages_fail_again(rig: FailureRig) -> None:
     rig.store(*(message(number, group="g") for number in range(35)))
@@ -281,6 +282,7 @@ def test_task_that_may_still_be_queued_is_replayed_only_by_id(rig: FailureRig) -
     assert rig.app.plans.preview(Selection(deliveries=(letter.delivery,), doubts_settled=True)).selected == 1
 
 
+@pytest.mark.slow
 def test_replay_filter_finds_the_messages_that_failed_again(rig: FailureRig) -> None:
     rig.report(task_failure(1), task_failure(2))
     replay = rig.start(canary=2)
@@ -375,6 +377,7 @@ def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> N
     assert (view.state, view.delivered, view.failed, rig.keys()) == ("done", 1, 1, ["task-2"])
 
 
+@pytest.mark.slow
 def test_fifo_group_is_resent_in_order_even_after_its_first_message_fails_again(rig: FailureRig) -> None:
     rig.store(*(message(number, group="g") for number in range(10)))
     replay = rig.start(canary=1)
@@ -385,6 +388,7 @@ def test_fifo_group_is_resent_in_order_even_after_its_first_message_fails_again(
     assert [int(decode(lease.payload).body) for lease in rig.publish(rig.resend(canary=0))] == list(range(10))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("import-keeps-group-order")
 @pytest.mark.parametrize("start", [FailureRig.start, FailureRig.resend])
 def test_replay_cannot_resume_ahead_of_a_fifo_message_that_failed_again(rig: FailureRig, start) -> None:

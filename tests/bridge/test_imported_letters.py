@@ -130,6 +130,7 @@ def test_importing_the_same_message_id_twice_stores_it_once(imports: Imports) ->
     assert imports.store(message(), kind="sqs") == {"already_imported": 1}
 
 
+@pytest.mark.slow
 def test_replay_excludes_expired_tasks_and_messages_from_unconfigured_queues(imports: Imports) -> None:
     imports.store(
         message(task="t", id="1", expires="2020-01-01T00:00:00+00:00"),
@@ -143,6 +144,7 @@ def test_replay_excludes_expired_tasks_and_messages_from_unconfigured_queues(imp
     assert imports.app.plans.preview(Selection(DeadLetterFilter(destination="bills"))).selected == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("import-replay-watched")
 def test_replay_to_a_broker_continues_only_once_its_trial_batch_has_stayed_out_of_the_dead_letter_queue(
     imports: Imports,
@@ -168,6 +170,7 @@ def test_replayed_messages_already_sent_to_the_broker_do_not_count_against_the_i
     assert [releasable_count(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_one_early_failure_does_not_halt_a_replay_while_many_messages_have_no_known_outcome_yet(
     imports: Imports,
@@ -186,6 +189,7 @@ def test_one_early_failure_does_not_halt_a_replay_while_many_messages_have_no_kn
     assert (view.state, view.delivered, view.failed) == ("releasing", 1, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("link", ["redrive-id", "task", "body"])
 @pytest.mark.promise("import-replay-cap")
 @pytest.mark.full_except("sqlite-redrive-id", "postgres-task")
@@ -203,6 +207,7 @@ def test_imported_message_that_fails_after_three_replays_is_excluded_from_furthe
     assert imports.app.plans.preview(ORDERS).left_out == {"generations_spent": 1}
 
 
+@pytest.mark.slow
 def test_failed_trial_batch_halts_the_replay_and_a_worker_restart_is_not_taken_as_evidence_of_a_fix(
     imports: Imports,
 ) -> None:
@@ -218,6 +223,7 @@ def test_failed_trial_batch_halts_the_replay_and_a_worker_restart_is_not_taken_a
     assert (preview.returning, preview.without_change(restart_counts=True)) == (2, ["orders"])
 
 
+@pytest.mark.slow
 def test_failed_republish_of_an_imported_message_keeps_its_possible_side_effect_flag(imports: Imports) -> None:
     imports.store(message())
     assert imports.advance(imports.start(), REFUSED).failed == 1
@@ -225,6 +231,7 @@ def test_failed_republish_of_an_imported_message_keeps_its_possible_side_effect_
     assert imports.app.plans.preview(ORDERS).left_out == {"in_doubt": 1}
 
 
+@pytest.mark.slow
 def test_replay_count_of_an_imported_message_is_kept_as_long_as_its_idempotency_key(imports: Imports) -> None:
     harness, rules = imports.desk, RetentionRules.parse({"delivered": "30d", "identity": "60d"})
     imports.store(message())

@@ -42,6 +42,8 @@ from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
@@ -69,7 +71,6 @@ def replay_all(app: Redrive) -> RedriveView:
     return app.plans.show(replay)
 
 
-@pytest.mark.slow
 def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(rabbit: Rabbit, app: Redrive) -> None:
     bodies = [b"\xff\x00binary", b"twin", b"other work"]
     headers = {"task": "<b>charge</b>", "id": "1", "price": 1766622000.123, "nested": {"list": [1, "two"]}}

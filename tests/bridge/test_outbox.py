@@ -22,6 +22,8 @@ from redrive.bridge.message import ID_HEADER
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
 
+pytestmark = pytest.mark.slow
+
 Factory = Callable[..., Redrive]
 
 
@@ -78,7 +80,6 @@ def test_job_sent_to_a_bullmq_queue_is_run_by_a_nodejs_worker(request: pytest.Fi
     assert node_worker(table, 1) == [{"id": job.delivery_id, "name": "ship", "data": {"n": 1}, "attempts": 3}]
 
 
-@pytest.mark.slow
 def test_messages_enqueued_in_a_postgres_transaction_by_sql_or_python_reach_the_broker(
     request: pytest.FixtureRequest, create: Factory, database: str
 ) -> None:

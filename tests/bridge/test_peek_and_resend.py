@@ -38,6 +38,8 @@ from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.recovery.resend import Resend
 
+pytestmark = pytest.mark.slow
+
 WAIT = ("--wait", f"{TIMEOUT_S}s")
 CONFIRM = ("--reason", "fixed", "--yes", "-o", "json")
 

@@ -54,6 +54,7 @@ def stored(app: Redrive, delivery_id: str) -> Any:
     return json.loads(app.operations.payload(delivery_id)[1])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("send-group-order")
 @pytest.mark.parametrize(
     ("app", "count"),
@@ -128,6 +129,7 @@ def test_fifo_group_and_sequence_default_to_each_other(app: Redrive) -> None:
     assert caught.value.param == "group"
 
 
+@pytest.mark.slow
 def test_tenants_job_can_send_to_a_group_without_naming_a_tenant(app: Redrive) -> None:
     app.add_queues({"orders": FIFO})
     app.add_queues({"orders": replace(app.queues["orders"], sandboxed=True)})
@@ -141,6 +143,7 @@ def test_tenants_job_can_send_to_a_group_without_naming_a_tenant(app: Redrive) -
     assert app.operations.show(job.delivery_id).disposition == "delivered"
 
 
+@pytest.mark.slow
 def test_routing_key_and_properties_reach_rabbitmq(request: pytest.FixtureRequest, app: Redrive) -> None:
     table = new_queue(request, "rabbitmq")
     table |= {"exchange": table["queue"], "routing_key": "order.*"}
@@ -184,6 +187,7 @@ def test_routing_key_or_property_that_the_broker_cannot_carry_is_refused(table: 
     assert {caught.value.param} == options.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "routing_key", "disposition", "attempts"),
     [

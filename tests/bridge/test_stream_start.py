@@ -42,6 +42,7 @@ def consume(app: Redrive, queues: dict[str, Any]) -> list[int]:
     return sorted(payloads)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("problem", ["no choice", "unknown group", "unacknowledged entries"])
 @pytest.mark.full_except("no choice")
 def test_consumer_does_not_start_without_a_valid_stream_start_position(

@@ -147,6 +147,7 @@ def test_further_failures_add_bounded_evidence_once(rig: TaskRig, kind: str) -> 
     assert rig.open_ids() == []
 
 
+@pytest.mark.slow
 def test_reports_have_the_same_result_in_any_order(rig: TaskRig) -> None:
     for number, order in enumerate(itertools.permutations(range(3))):
         for name, succeeded_at in (("closed", EARLIER + 3), ("open", EARLIER + 1)):
@@ -159,6 +160,7 @@ def test_reports_have_the_same_result_in_any_order(rig: TaskRig) -> None:
     assert keys == [f"open-{number}" for number in range(6)]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_concurrent_importers_store_one_dead_letter(rig: TaskRig) -> None:
     reports = [failure(EARLIER + number, id=name) for name in ("open", "closed") for number in range(4)]
@@ -225,6 +227,7 @@ def test_imported_duplicate_of_the_original_does_not_fail_its_replay(rig: TaskRi
     assert rig.open_ids() == []
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-celery", "sqlite-bullmq")
 @pytest.mark.parametrize("kind", ["celery", "sqs", "bullmq"])
 def test_each_failed_replay_has_one_dead_letter_and_counts_towards_the_limit(rig: TaskRig, kind: str) -> None:
@@ -246,6 +249,7 @@ def test_each_failed_replay_has_one_dead_letter_and_counts_towards_the_limit(rig
     assert rig.app.plans.preview(Selection()).left_out == {"generations_spent": 1}
 
 
+@pytest.mark.slow
 @on_sqlite_in_ci
 def test_existing_duplicates_replay_once(rig: TaskRig) -> None:
     rig.report_without_keys(failure(), failure(), failure())

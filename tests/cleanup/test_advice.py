@@ -13,6 +13,8 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 from redrive import Redrive
 from redrive.errors import NotFound
 
+pytestmark = pytest.mark.slow
+
 
 def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, Any]:
     """Create the suggested indexes and return the suggested policy."""
@@ -82,7 +84,6 @@ def test_suggested_policy_does_not_mistake_a_poll_closing_date_for_row_expiry(sw
     assert suggested(swept, "polls")["expires"] == "retain_until"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize(
     "options", [{"children": [{"table": "line", "column": "note"}]}, {"soft_delete": "deleted", "where": "id > 0"}]

@@ -10,10 +10,11 @@ from tests.support.swept_support import Swept
 
 from redrive.errors import InvalidInput
 
+pytestmark = pytest.mark.slow
+
 STARTED = "coalesce(note.started, at) -- the start; or else 100% the creation"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -97,6 +97,7 @@ def test_archive_is_exported_reported_and_relayed_without_its_policy(swept: Swep
         assert (app.sweeps.show(sweep).archive.erased, payloads) == (1, [{"body": "text"}])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-archive-privacy")
 def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgres: Swept) -> None:
     swept = swept_postgres

@@ -16,11 +16,12 @@ from redrive import Redrive
 from redrive.cleanup import cleaner
 from redrive.cleanup.batch import process_batch
 
+pytestmark = pytest.mark.slow
+
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-marker")
 def test_failed_sweep_batch_rolls_back_its_deletes_deletion_receipt_and_progress_together(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
@@ -72,7 +73,6 @@ def test_batch_size_adapts_to_the_target_duration(shop: Shop, monkeypatch: pytes
     assert sum(sizes) == 900
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-gives-way")
 def test_placing_a_legal_hold_waits_for_one_batch_not_the_whole_partition(shop: Shop) -> None:
     started, batches, placed = threading.Event(), 0, list[int]()

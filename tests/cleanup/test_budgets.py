@@ -97,6 +97,7 @@ def test_small_partitions_consume_rate_limit_only_for_the_rows_they_delete(swept
         assert (app.sweeps.show(sweep).is_whole, swept.notes()) == (True, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
 def test_sweep_job_still_reports_rows_that_failed_to_delete_after_waiting_for_the_rate_limit(swept: Swept) -> None:
     add_notes(swept, 30)
@@ -111,6 +112,7 @@ def test_sweep_job_still_reports_rows_that_failed_to_delete_after_waiting_for_th
     assert (swept.notes(), tenant.state, str(tenant.problem).split()[0]) == ([3, 28], "dead", "2")
 
 
+@pytest.mark.slow
 def test_concurrent_workers_never_exceed_the_deletion_rate_limit(swept: Swept) -> None:
     rate = Rate.parse("10/h")
     with Redrive(swept.url) as app, ThreadPoolExecutor(8) as pool:

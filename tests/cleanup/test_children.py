@@ -37,6 +37,7 @@ def test_child_blocks_its_parent_until_it_expires_under_a_policy_of_its_own_tabl
     assert swept.notes() == swept.notes("token") == [1, 2, 3, 4, 6]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("upgrade-deletes-no-more")
 @pytest.mark.full_except("sqlite")
 def test_another_tenants_child_counts_as_held_unless_delete_unexpired_lists_its_table(swept: Swept) -> None:

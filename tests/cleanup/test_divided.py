@@ -134,6 +134,7 @@ def test_custom_partitioning_function_runs_once_even_if_sweep_run_is_killed_and_
     assert len(accepted) == 1100
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-divided")
 def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)

@@ -11,8 +11,9 @@ from tests.support.cleanup_rig import AT, POLICY, SHORT_LEASE, SWEEP, Shop, run_
 from tests.support.cli_rig import environment, ok, run, spawn, until, wait_for_exit
 from tests.support.services.needs import required
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
 def test_sweep_deletes_expired_rows_except_those_under_legal_hold(shop: Shop) -> None:
@@ -126,7 +127,6 @@ def test_sweep_start_memory_does_not_grow_with_partition_count(shop: Shop) -> No
     assert after <= 1.1 * before, "KiB"
 
 
-@pytest.mark.slow
 def test_scheduled_run_starts_a_sweep_that_deletes_expired_rows(shop: Shop) -> None:
     schedule = '[schedules.nightly]\ncron = "0 2 * * *"\nhandler = "sweep"\npayload = { policy = "notes" }\n'
     shop.settings(POLICY + schedule)

@@ -24,6 +24,8 @@ from redrive.cleanup.batch import process_batch
 from redrive.domain.units import DAY, MINUTE
 from redrive.errors import Conflict
 
+pytestmark = pytest.mark.slow
+
 AFTER_DELETE = {"after_delete": {"handler": "remove-files", "columns": ["id", "path"]}}
 PLAIN = {**POLICY, "holds": HOLDS}
 
@@ -53,7 +55,6 @@ def record_jobs(app: Redrive) -> list[tuple[str, int, str]]:
     return jobs
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_worker_erases_an_expired_archive_after_archiving_is_removed_from_the_policy(swept: Swept) -> None:
     swept.make()
@@ -135,7 +136,6 @@ def test_no_archive_is_erased_while_legal_holds_cannot_be_read(swept: Swept, cap
     assert [record.levelname for record in caplog.records if record.name == "redrive.cleanup"] == ["WARNING"]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-archive-holds")
 def test_uncommitted_legal_hold_wins_a_race_with_archive_erasure(swept_postgres: Swept) -> None:
     swept = swept_postgres
@@ -193,7 +193,6 @@ def test_after_delete_jobs_are_enqueued_exactly_when_the_deletion_commits(swept:
     assert (swept.count("redrive_outbox"), swept.count("redrive_archive_part")) == (0, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_after_delete_jobs_wait_for_the_undo_period_and_skip_restored_or_held_rows(swept: Swept) -> None:
     add_files(swept)
@@ -207,7 +206,6 @@ def test_after_delete_jobs_wait_for_the_undo_period_and_skip_restored_or_held_ro
         assert jobs == [("acme", 2, "files/2")]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_after_delete_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
     add_files(swept)
@@ -223,7 +221,6 @@ def test_after_delete_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swe
     assert ["pth" in message for message in swept.findings(notes=PLAIN | misspelt)] == [True]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_legal_hold_on_a_parent_row_keeps_its_archived_children(swept: Swept) -> None:
     swept.make()
@@ -278,7 +275,6 @@ def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: S
     assert sorted(calls) == [("remove-files", {"id": 10}), ("unindex", {"id": 1})]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_archive_expires_after_its_policy_is_renamed(swept: Swept) -> None:
     swept.make()

@@ -15,6 +15,8 @@ from tests.support.wording import mentions
 
 from redrive.cleanup.target import describe_violation
 
+pytestmark = pytest.mark.slow
+
 TENANTS = 'tenants = { table = "agency", column = "id" }\n'
 
 
@@ -107,7 +109,6 @@ def test_report_counts_rows_under_legal_hold_for_waiting_and_cancelled_sweeps(sh
     assert summary() == ["cancelled", 2, 5, 2, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-report")
 @pytest.mark.full_except("sqlite")
 def test_sweep_report_counts_undeleted_rows_when_the_cleanup_policy_is_disabled_mid_sweep(shop: Shop) -> None:
@@ -171,7 +172,6 @@ def test_constraint_violation_is_described_without_the_rows_key(shop: Shop) -> N
     assert ("child_id_fkey" in description, "7070001" in description) == (True, False)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-tells-nothing-of-rows")
 def test_sweep_stores_no_row_data_credentials_or_urls(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     app_tables = {"note", "note_line", "legal_hold"}

@@ -80,6 +80,7 @@ TASKS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-restore-exact")
 def test_triggers_require_a_choice_and_cannot_change_restored_rows(swept: Swept) -> None:
     with swept_notes(swept) as undo:

@@ -16,6 +16,8 @@ from redrive.domain.units import HOUR
 from redrive.recovery.preview import Selection
 from redrive.testing.clock import Clock
 
+pytestmark = pytest.mark.slow
+
 NOTES = {**POLICY, "holds": HOLDS}
 OLD = "2020-01-01"
 
@@ -25,7 +27,6 @@ def delivery_states(app: Redrive) -> list[tuple[str, int]]:
     return [(delivery.disposition, delivery.attempt) for delivery in app.operations.search(limit=10).items]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_worker_whose_config_lacks_a_legal_hold_leaves_the_sweep_to_an_up_to_date_worker(swept: Swept) -> None:
@@ -74,7 +75,6 @@ def test_child_table_with_legal_holds_can_be_added_to_a_policy_mid_sweep(swept: 
     assert (swept.notes(), swept.notes("line")) == ([], [])
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-narrows", "sweep-no-ops")
 def test_sweep_job_is_abandoned_after_hours_without_a_worker_that_has_its_cleanup_policy(swept: Swept) -> None:
     swept.make()
@@ -96,7 +96,6 @@ def test_sweep_job_is_abandoned_after_hours_without_a_worker_that_has_its_cleanu
     assert swept.notes() == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full_except("sqlite")
 def test_workers_of_another_application_use_none_of_a_sweeps_attempts(
@@ -225,7 +224,6 @@ def test_large_sweep_resumes_in_short_transactions_and_survives_interruption(
     assert (max(updates_per_transaction), swept.notes()) == (2, [])
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) -> None:
@@ -240,7 +238,6 @@ def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) ->
     assert swept.notes() == []
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_resuming_a_sweep_reenqueues_partition_jobs_lost_in_a_ledger_restore(swept: Swept) -> None:

@@ -17,6 +17,8 @@ from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import hold_version, share_guard
 from redrive.cleanup.target import SweptDatabase, is_lock_conflict
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["shop"]
 HOLDS = Holds("legal_hold", tenant="tenant_id")
 
@@ -69,7 +71,6 @@ def test_legal_hold_writers_neither_wait_for_nor_deadlock_with_each_other(shop: 
     assert shop.count("legal_hold") == 6
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-gives-way", "sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("tenant", ["acme", None])
 def test_sweep_batch_waiting_for_a_long_transaction_does_not_delay_new_legal_holds(
@@ -101,7 +102,6 @@ def test_new_legal_hold_waits_for_running_sweep_batches_and_precedes_later_ones(
         assert later_batch.result(30) == 1
 
 
-@pytest.mark.slow
 def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptDatabase) -> None:
     with shop.engine.begin() as db:
         db.execute(sa.text("SELECT pg_advisory_xact_lock(hashtextextended('redrive tenant acme', 0))"))
@@ -111,7 +111,6 @@ def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptD
     until(lambda: advisory_locks(shop, granted=True) == 0)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_concurrent_legal_hold_writes_and_sweep_batches_are_exclusive_and_all_finish(
     shop: Shop, target: SweptDatabase
@@ -146,7 +145,6 @@ def test_concurrent_legal_hold_writes_and_sweep_batches_are_exclusive_and_all_fi
         thread.result()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("isolation", ["READ COMMITTED", "SERIALIZABLE"])
 def test_table_that_counts_legal_hold_changes_stays_bounded(shop: Shop, target: SweptDatabase, isolation: str) -> None:
     with shop.engine.execution_options(isolation_level=isolation).begin() as db:

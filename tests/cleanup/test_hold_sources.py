@@ -141,6 +141,7 @@ def test_a_source_outlives_the_name_of_its_table(swept: Swept, change: str) -> N
         assert_refused_until_retired(swept, {**kept, "swept": {**UNHELD, "table": "memo"}})
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_forget_reports_the_sources_that_it_ends(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
     create_tables(swept)

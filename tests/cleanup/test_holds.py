@@ -9,8 +9,9 @@ from tests.support.wording import mentions
 from redrive import Redrive
 from redrive.errors import ConfigError
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_legal_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept) -> None:
@@ -43,7 +44,6 @@ def test_legal_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept)
     assert remaining == {f"{released} {value}": [1] if holds else [] for released, value, holds in cases}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize(
     ("unit", "old", "future"),
@@ -132,7 +132,6 @@ def test_text_column_is_rejected_as_the_release_marker_of_a_legal_hold(swept_pos
         assert mentions(finding.what, "hold.released cannot", "TEXT")
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-fails-closed")
 def test_nothing_is_deleted_when_row_level_security_hides_legal_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
@@ -157,7 +156,6 @@ def test_nothing_is_deleted_when_row_level_security_hides_legal_holds(swept_post
         assert "row-level security" in blocker.what
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_legal_holds_match_case_insensitive_keys_and_tenants(swept: Swept) -> None:
@@ -177,7 +175,6 @@ def test_legal_holds_match_case_insensitive_keys_and_tenants(swept: Swept) -> No
     assert swept.notes() == ["Doc-1", "Doc-3"]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
 @pytest.mark.full_except("sqlite")
 def test_tables_and_columns_may_have_capitals(swept: Swept) -> None:
@@ -233,7 +230,6 @@ def test_policies_may_share_a_legal_hold_table_with_and_without_its_tenant_colum
     assert swept.notes() == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
 def test_policy_check_reports_active_legal_holds_that_match_no_row(swept: Swept) -> None:
@@ -251,7 +247,6 @@ def test_policy_check_reports_active_legal_holds_that_match_no_row(swept: Swept)
         assert [finding.what for finding in app.sweeps.check() if "case" in finding.what] == []
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 def test_policy_check_reports_a_trigger_that_silently_drops_inserts_into_the_legal_hold_table(swept: Swept) -> None:
     swept.make()

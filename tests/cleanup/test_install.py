@@ -14,6 +14,8 @@ from redrive.cleanup.ddl import FUNCTIONS
 from redrive.cleanup.target import SweptDatabaseError
 from redrive.errors import ConfigError
 
+pytestmark = pytest.mark.slow
+
 HOLDS = {"table": "hold", "object": "note_id", "tenant": "tenant"}
 POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "1y", "holds": HOLDS}
 TABLES = (
@@ -69,20 +71,17 @@ def assert_holds_and_sweeps_work(swept: Swept, **options: str) -> None:
     assert swept.notes() == [1]
 
 
-@pytest.mark.slow
 def test_new_install_puts_the_cleanup_tables_in_their_own_schema(swept: Swept) -> None:
     assert install(swept) == {"redrive_cleanup"}
     assert_holds_and_sweeps_work(swept)
 
 
-@pytest.mark.slow
 def test_existing_cleanup_tables_stay_in_their_original_schema(swept: Swept) -> None:
     install_in_public(swept)
     assert install(swept) == {"public"}
     assert_holds_and_sweeps_work(swept)
 
 
-@pytest.mark.slow
 def test_cleanup_tables_keep_working_after_a_move_to_another_schema(swept: Swept) -> None:
     install_in_public(swept)
     install(swept)
@@ -91,7 +90,6 @@ def test_cleanup_tables_keep_working_after_a_move_to_another_schema(swept: Swept
     assert install(swept) == {"redrive_cleanup"}
 
 
-@pytest.mark.slow
 def test_installing_again_repairs_dropped_tables(swept: Swept) -> None:
     install_in_public(swept)
     swept.do(f"DROP TABLE {', '.join(TABLES)}")
@@ -108,7 +106,6 @@ def test_applications_in_different_schemas_do_not_share_tables(swept: Swept) -> 
     }
 
 
-@pytest.mark.slow
 def test_a_role_that_cannot_create_schemas_installs_in_its_current_schema(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -146,7 +143,6 @@ def test_a_role_that_may_only_sweep_is_told_to_use_the_installing_role(swept: Sw
     assert "installing role" in str(raised.value.hint)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("table", ["note", "public.note"])
 def test_a_missing_usage_grant_on_the_applications_schema_has_a_hint(swept: Swept, table: str) -> None:
     install(swept)

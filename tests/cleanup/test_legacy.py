@@ -17,6 +17,7 @@ from redrive.cleanup.schema import Schema, columns_of, read_schema, with_sources
 from redrive.errors import ConfigError
 
 
+@pytest.mark.slow
 def test_deprecated_sweep_query_helpers_still_respect_legal_holds_and_delete_child_rows(swept: Swept) -> None:
     swept.make(hold="unused")
     swept.do(

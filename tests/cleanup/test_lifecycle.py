@@ -18,6 +18,8 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 from redrive import Redrive
 from redrive.errors import ConfigError, Conflict
 
+pytestmark = pytest.mark.slow
+
 NOTES = {**POLICY, "holds": HOLDS}
 UNHELD = {**POLICY, "holds": False}
 ROWS = "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')"
@@ -53,7 +55,6 @@ def is_guarded(swept: Swept) -> bool:
     return any("redrive_hold_placed" in line for line in dump_schema(swept))
 
 
-@pytest.mark.slow
 def test_printed_sql_equals_install_and_uninstall_restores_the_database(swept: Swept) -> None:
     swept.make()
     swept.do(ROWS, HOLD)
@@ -76,7 +77,6 @@ def test_printed_sql_equals_install_and_uninstall_restores_the_database(swept: S
         assert dump_schema(swept) == original
 
 
-@pytest.mark.slow
 def test_install_removes_a_legal_hold_trigger_that_no_policy_needs(swept: Swept) -> None:
     swept.make()
     with swept.app(notes=NOTES):
@@ -87,7 +87,6 @@ def test_install_removes_a_legal_hold_trigger_that_no_policy_needs(swept: Swept)
         assert not is_guarded(swept)
 
 
-@pytest.mark.slow
 def test_legal_hold_trigger_of_another_app_stays_until_install_unregisters_its_policy(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -138,7 +137,6 @@ def test_legal_hold_change_counter_has_one_row_per_tenant_on_sqlite(tmp_path: Pa
     swept.engine.dispose()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("publication", ["ALL TABLES", "TABLE note"])
 def test_install_is_refused_only_if_a_replication_publication_includes_its_tables(
     swept_postgres: Swept, publication: str

@@ -180,6 +180,7 @@ def test_null_parts_of_a_composite_legal_hold_key_match_any_value(swept: Swept) 
     assert swept.notes() == [1, 2, 4]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_sweep_preview_counts_a_child_row_once_if_several_of_its_columns_reference_parents(swept: Swept) -> None:
     make_notes(swept)

@@ -14,13 +14,12 @@ from tests.support.swept_support import HOLDS, Swept
 
 from redrive.cleanup.tables import PARTITION
 
-pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-keeps-what-is-held")]
 
 PERIODS = {"table": "org", "column": "id", "keep": "days", "unit": "d"}
 VIA = {"via": "project", "column": "org"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "options", "ages"),
     [
@@ -37,7 +36,6 @@ def test_rows_with_zero_negative_or_epoch_timestamps_never_expire(
     assert swept.notes() == [1, 2, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_where_option_filters_the_rows_to_delete_and_invalid_sql_is_rejected(swept: Swept) -> None:
     notes(swept, "status TEXT", "closed :x", "open", None)
@@ -48,7 +46,6 @@ def test_where_option_filters_the_rows_to_delete_and_invalid_sql_is_rejected(swe
     assert swept.notes() == [2, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "values"), [("BOOLEAN", (True, False, None)), ("TIMESTAMP", (FUTURE, OLD, None, "0001-01-01"))]
 )
@@ -59,7 +56,6 @@ def test_row_with_its_legal_hold_column_set_is_not_deleted(swept: Swept, kind: s
     assert (swept.notes(), count.open, count.protected) == ([1], 1, 1)
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_legal_holds_from_several_tables_and_columns_all_protect_rows(swept: Swept) -> None:
     notes(swept, "held BOOLEAN", True, *[False] * 6)
@@ -80,7 +76,6 @@ def test_legal_holds_from_several_tables_and_columns_all_protect_rows(swept: Swe
     assert swept.notes() == [1, 2, 4, 5, 7]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["CHAR(32)", "UUID"])
 @pytest.mark.full_except("postgres-CHAR(32)")
 def test_legal_holds_match_uuids_regardless_of_formatting(swept: Swept, kind: str) -> None:
@@ -94,7 +89,6 @@ def test_legal_holds_match_uuids_regardless_of_formatting(swept: Swept, kind: st
     assert [str(key).replace("-", "") for key in swept.notes()] == bare[:2]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_polymorphic_child_table_requires_a_type_condition(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
@@ -107,7 +101,6 @@ def test_polymorphic_child_table_requires_a_type_condition(swept: Swept) -> None
     assert (swept.notes(), swept.notes("file")) == ([2], [2, 3])
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_referenced_row_or_row_with_unexpired_children_is_kept_while_others_are_deleted(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
@@ -138,7 +131,6 @@ def test_legal_hold_twelve_cascade_levels_down_protects_the_root_row(swept: Swep
     assert (swept.notes(), swept.notes("level11")) == ([1], [1])
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_foreign_keys_between_child_rows_deleted_together_do_not_block_the_sweep(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
@@ -151,7 +143,6 @@ def test_foreign_keys_between_child_rows_deleted_together_do_not_block_the_sweep
     assert (swept.notes(), swept.notes("line"), swept.notes("tag")) == ([2, 3], [3], [2, 9])
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_a_tree_within_the_table_is_deleted_leaves_first(swept: Swept) -> None:
     notes(swept, f"up INTEGER REFERENCES note {CASCADE}", 1, 1, 2, None, 4)
@@ -160,7 +151,6 @@ def test_a_tree_within_the_table_is_deleted_leaves_first(swept: Swept) -> None:
     assert swept.notes() == [4, 5]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_sweep_respects_legal_holds_and_children_with_composite_keys(swept: Swept) -> None:
     keys = [(tenant, number) for tenant in ('a,"b', "c") for number in (1, 2, 3)]
@@ -178,7 +168,6 @@ def test_sweep_respects_legal_holds_and_children_with_composite_keys(swept: Swep
     assert (swept.notes(), swept.notes("line")) == ([2], [2])
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_per_tenant_retention_periods_are_resolved_through_a_foreign_key(swept: Swept) -> None:
     periods = dict(enumerate(("30", "900", None, "0", "ever"), 1))

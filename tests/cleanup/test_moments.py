@@ -28,8 +28,9 @@ from redrive.cleanup.check import hidden_health
 from redrive.cleanup.health import find_health_problem
 from redrive.worker.context import LeaseLost
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
@@ -39,7 +40,6 @@ def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     assert shop.notes() == {first}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_differs_in_case(shop: Shop) -> None:
     shop.do(
@@ -158,7 +158,6 @@ def test_row_whose_timestamp_is_updated_during_a_sweep_is_not_deleted(shop: Shop
     assert (partition.deleted, partition.held) == (1, 0), "a row that was renewed is not held"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted(shop: Shop) -> None:
     shop.do("ALTER TABLE note ADD COLUMN customer INTEGER")
@@ -242,7 +241,6 @@ def before_statement(fragment: str, action: Callable[[], object]) -> Iterator[No
     assert matched
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-receipts", "sweep-report")
 def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop) -> None:
     shop.add("acme", 200, 8)
@@ -279,7 +277,6 @@ def test_sweep_attempt_that_lost_its_lease_deletes_nothing(shop: Shop) -> None:
     assert len(shop.notes()) == len(notes) - 1
 
 
-@pytest.mark.slow
 def test_superseded_sweep_attempt_stops_without_a_traceback(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
@@ -341,7 +338,6 @@ def test_sweep_batch_does_not_rescan_index_entries_of_already_deleted_rows(shop:
     assert max(entries_read) <= 210, "entries of the index, those of dead rows too"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-waits-for-health")
 def test_a_sweep_waits_while_its_table_is_being_vacuumed(shop: Shop) -> None:
     shop.add("acme", 200, 3000)
@@ -479,7 +475,6 @@ def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
     assert ok("sweep", "show", SWEEP, "-o", "json").json["deleted"] == tenants
 
 
-@pytest.mark.slow
 def test_config_file_policy_overrides_the_application_policy(shop: Shop) -> None:
     assert '"note"' in POLICY
     (shop.folder / "cleanup_shop.py").write_text(

@@ -13,6 +13,8 @@ from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
 
+pytestmark = pytest.mark.slow
+
 NOTES = {**POLICY, "holds": False}
 
 
@@ -47,7 +49,6 @@ def as_other_role(swept: Swept, policy: dict[str, Any]) -> Iterator[Redrive]:
     swept.do(f"DROP OWNED BY {role}", f"DROP ROLE {role}")
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL"])
 @pytest.mark.full_except("CASCADE")
@@ -68,7 +69,6 @@ def test_table_in_a_replication_publication_requires_a_replica_identity(swept_po
     assert swept.notes() == []
 
 
-@pytest.mark.slow
 def test_policy_check_rejects_tables_with_postgres_on_delete_rewrite_rules(swept_postgres: Swept) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE RULE audit AS ON DELETE TO note DO ALSO INSERT INTO hold (id) VALUES (old.id)")
@@ -94,7 +94,6 @@ def test_policy_check_warns_about_a_trigger_that_can_reject_deletes(swept: Swept
     assert blocking_flags(swept, "frozen") == [False]
 
 
-@pytest.mark.slow
 def test_check_finds_constraints_that_on_delete_set_null_would_violate(swept: Swept) -> None:
     make_notes(
         swept,
@@ -170,7 +169,6 @@ def test_policy_check_reports_a_table_with_row_level_security_and_suggests_a_wor
         assert not any(finding.stops for finding in app.sweeps.check())
 
 
-@pytest.mark.slow
 def test_a_parent_in_an_inaccessible_schema_does_not_stop_the_sweep(swept_postgres: Swept) -> None:
     make_notes(
         swept_postgres,

@@ -14,7 +14,7 @@ from tests.support.swept_support import Swept
 
 from redrive.cleanup.policy import Holds
 
-pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-keeps-what-is-held")]
 
 BLOCKED_BY_ME = sa.text(
     "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
@@ -30,7 +30,6 @@ def create_tickets(swept: Swept) -> None:
     table(swept, "hold", "tenant TEXT, ticket INTEGER", ("acme", 2), ("zoe", 3), indexes=("ticket",))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
 @pytest.mark.full_except("sqlite-NO ACTION", "postgres-CASCADE")
 def test_legal_hold_on_a_parent_protects_children_unless_the_foreign_key_is_set_null(swept: Swept, action: str) -> None:
@@ -51,7 +50,6 @@ def test_legal_hold_is_inherited_through_an_intermediate_table_without_a_policy(
     assert swept.notes() == [1, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_legal_hold_on_a_tree_node_protects_descendants_at_any_depth(swept: Swept) -> None:
     rows = [(1, None, OLD), *((number, number - 1, OLD) for number in range(2, 30)), (30, 30, OLD)]
@@ -61,7 +59,6 @@ def test_legal_hold_on_a_tree_node_protects_descendants_at_any_depth(swept: Swep
     assert swept.notes() == [2, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_children_of_a_row_under_legal_hold_are_not_anonymised(swept: Swept) -> None:
     create_tickets(swept)
@@ -82,7 +79,6 @@ def test_anonymising_does_not_cascade_into_a_row_under_legal_hold(swept: Swept) 
         assert list(db.scalars(sa.text("SELECT mail FROM message ORDER BY id"))) == ["a", None]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL", "SET DEFAULT"])
 @pytest.mark.full_except("sqlite-SET NULL", "postgres-SET NULL", "sqlite-CASCADE")
 def test_row_is_kept_if_deleting_it_would_change_a_row_under_legal_hold(swept: Swept, action: str) -> None:
@@ -96,7 +92,6 @@ def test_row_is_kept_if_deleting_it_would_change_a_row_under_legal_hold(swept: S
     assert swept.notes() == [1, 2, 3]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_disabling_legal_hold_inheritance_for_a_foreign_key_does_not_affect_a_sweep_already_started(
     swept: Swept,
@@ -115,7 +110,6 @@ def test_disabling_legal_hold_inheritance_for_a_foreign_key_does_not_affect_a_sw
     assert swept.notes() == []
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_cascade_cycle_that_leads_to_a_legal_hold_is_rejected(swept: Swept) -> None:
     create_tickets(swept)
@@ -128,7 +122,6 @@ def test_cascade_cycle_that_leads_to_a_legal_hold_is_rejected(swept: Swept) -> N
     assert swept.notes() == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("tenant", "guarded_by"), [("tenant", "tenant"), (False, None)])
 @pytest.mark.full_except("postgres-tenant-tenant")
 def test_inherited_legal_hold_table_is_locked_per_tenant_when_possible(
@@ -156,7 +149,6 @@ RACES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
 @pytest.mark.full_except("flag on the owner", "hold table of the owner")
@@ -181,7 +173,6 @@ def test_batch_waits_for_an_uncommitted_legal_hold_on_a_parent_row(swept_postgre
     assert (swept.notes(), view.held, view.open) == ([1], 1, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_respects_a_legal_hold_on_a_row_that_became_an_ancestor_while_it_waited_for_a_lock(
     swept_postgres: Swept,

@@ -23,6 +23,8 @@ from redrive.cleanup.options import parse_policies
 from redrive.domain.units import DAY, SECOND
 from redrive.testing.clock import Clock
 
+pytestmark = pytest.mark.slow
+
 
 def tenants(sweep: str = SWEEP) -> dict[str, Any]:
     """The report's rows by tenant."""
@@ -62,7 +64,6 @@ def test_failed_sweep_job_of_one_tenant_is_dead_lettered_with_its_reason(shop: S
     assert ok("sweep", "show", SWEEP, "-o", "json").json["children"] == 1
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-anonymises")
 @pytest.mark.full_except("sqlite")
 def test_anonymise_overwrites_columns_and_keeps_the_row(shop: Shop) -> None:
@@ -108,7 +109,6 @@ def test_policy_change_during_a_sweep_can_only_reduce_the_rows_deleted(shop: Sho
     assert len(shop.notes("c")) == 4, "and what was narrowed stays so, also for workers that know nothing of it"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-narrows")
 @pytest.mark.full_except("sqlite")
 def test_policy_change_does_not_turn_an_anonymising_sweep_into_a_delete(shop: Shop) -> None:
@@ -155,7 +155,6 @@ def test_sweep_job_that_deletes_nothing_reports_why_and_is_not_retried(shop: Sho
     assert {(delivery["disposition"], delivery["attempt"]) for delivery in deliveries} == {("no_op", 1)}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-cancels-at-once")
 @pytest.mark.full_except("sqlite")
 def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -> None:
@@ -235,7 +234,6 @@ def retry_without_backoff() -> None:
     ok("worker", "--until-idle")
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.full_except("sqlite")
 def test_nothing_is_deleted_while_the_legal_hold_table_is_unreadable(shop: Shop) -> None:
@@ -249,7 +247,6 @@ def test_nothing_is_deleted_while_the_legal_hold_table_is_unreadable(shop: Shop)
     assert shop.notes() == set()
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-fails-closed")
 def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
     database: str, tmp_path: Any, monkeypatch: Any
@@ -310,7 +307,6 @@ def test_policy_check_warns_when_deleting_child_rows_would_cascade_to_another_ta
     assert (finding["stops"], "item" in finding["what"]) == (False, True)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.full_except("postgres")
 def test_sweep_verify_detects_changed_and_removed_deletion_receipts(shop: Shop) -> None:

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
+pytestmark = pytest.mark.slow
+
 NOTES = {**POLICY, "holds": False}
 
 
@@ -28,7 +30,6 @@ def parse_options(text: str) -> dict[str, Any]:
     return dict(policy)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 def test_polymorphic_child_table_is_detected_from_its_column_values(swept: Swept) -> None:
     make_notes(
@@ -55,7 +56,6 @@ def test_empty_polymorphic_child_table_is_detected_from_its_column_names(swept: 
         assert bool(swept.findings(notes=NOTES | {"children": [{"table": "file", **child}]})) is refused, child
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 def test_timestamp_column_with_only_past_values_is_rejected_as_a_legal_hold_column_without_a_condition(
     swept: Swept,
@@ -89,7 +89,6 @@ def test_suggested_policy_points_out_legal_hold_columns_on_a_parent_table(swept:
     assert ("frozen" in text, parse_options(text)["holds"]) == (True, False)
 
 
-@pytest.mark.slow
 def test_sweep_preview_counts_unexpired_rows_under_legal_hold(swept: Swept) -> None:
     make_notes(swept, "INSERT INTO hold (id, tenant, note) VALUES (1, 'a', 1), (2, 'b', NULL), (3, 'a', 99)")
     with swept.app(notes=NOTES | {"holds": [HOLDS, {"where": "id > 3"}]}) as app:

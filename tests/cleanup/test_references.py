@@ -31,6 +31,7 @@ def test_child_with_a_composite_foreign_key_must_name_the_key_column(swept: Swep
     assert (swept.notes(), swept.count("line")) == ([100], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
 def test_child_column_that_references_another_table_is_refused(swept: Swept) -> None:

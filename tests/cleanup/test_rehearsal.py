@@ -14,6 +14,8 @@ from tests.support.swept_support import Swept
 from redrive import Redrive
 from redrive.cleanup.rehearsal import SAMPLE_ROWS, PolicyRehearsal
 
+pytestmark = pytest.mark.slow
+
 
 def make_notes(swept: Swept, count: int = 2) -> None:
     swept.make()

@@ -20,6 +20,7 @@ def erase_acme(app):
     return app.erase_tenant("acme", reason="account closed", wait=0)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_erasing_a_tenant_keeps_held_records_live_rows_and_other_tenants_even_without_the_policy(swept):
     swept.make()

@@ -113,6 +113,7 @@ def test_every_column_type_is_restored_exactly(swept: Swept, table: str) -> None
         assert swept.count("redrive_archive_part") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-restore")
 def test_restore_recovers_child_rows_trees_and_nulled_foreign_keys(swept: Swept) -> None:
     swept.make()
@@ -252,6 +253,7 @@ def test_sweep_batch_is_rolled_back_if_a_cascading_foreign_key_was_added_mid_swe
             assert sorted(row["row"]["id"] for row in app.sweeps.export(sweep)) == [1, 20]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_row_is_not_archived_if_a_trigger_skips_its_deletion(swept: Swept) -> None:
     swept.make()

@@ -13,6 +13,8 @@ from tests.support.wording import mentions
 from redrive import Redrive
 from redrive.errors import ConfigError
 
+pytestmark = pytest.mark.slow
+
 AT = "2026-08-21T02:00:00+00:00"
 TEXTS = {
     "2026-02-22 01:59:59": True,
@@ -64,7 +66,6 @@ def age_findings(url: str, **options: str) -> list[tuple[bool, str]]:
         return [(finding.stops, finding.what) for finding in app.sweeps.check() if "note.age" in finding.what]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-reads-ages", "retention-check")
 @pytest.mark.parametrize(
     ("ages", "unit", "said"),
@@ -145,7 +146,6 @@ def test_numeric_timestamp_columns_are_read_in_the_time_unit_set_in_the_cleanup_
     assert eligible_by_tenant(url, unit=unit) == {"1": 1}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize(
     ("key", "tenant", "age", "before", "after"),

@@ -181,6 +181,7 @@ def test_schedule_is_reported_as_failing_when_part_of_its_sweep_is_dead_lettered
     assert (listed.code, "frozen" in listed.out) == (5, True)
 
 
+@pytest.mark.slow
 def test_metrics_scrape_succeeds_when_the_database_to_clean_up_is_unreachable(shop: Shop) -> None:
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
     page = read(ok("metrics").out)

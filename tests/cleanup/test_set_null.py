@@ -32,6 +32,7 @@ def read(swept: Swept, query: str = "SELECT note FROM pin ORDER BY id") -> list[
         return list(db.exec_driver_sql(query).scalars())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-set-null")
 @pytest.mark.full_except("sqlite")
 def test_reference_is_cleared_unless_its_row_is_held_and_is_restored(swept: Swept) -> None:

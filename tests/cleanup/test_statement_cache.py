@@ -5,11 +5,13 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
 from tests.support.swept_support import HOLDS, POLICY
 
 from redrive.cleanup.target import SweptDatabase
 
 
+@pytest.mark.slow
 def test_each_thread_has_its_own_statements_until_any_thread_sees_a_schema_change(swept):
     swept.make()
     with (

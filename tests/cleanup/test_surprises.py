@@ -15,11 +15,12 @@ from redrive.cleanup.target import SweptDatabaseError
 from redrive.domain.units import DAY
 from redrive.testing.clock import Clock
 
+pytestmark = pytest.mark.slow
+
 NOTES = {**POLICY, "holds": HOLDS}
 OLD = "2020-01-01"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_child_placed_under_legal_hold_during_a_sweep_is_kept(swept_postgres: Swept) -> None:
     swept = swept_postgres
@@ -69,7 +70,6 @@ def test_policy_check_reports_a_cascading_foreign_key_when_the_policy_targets_a_
         assert ["line" in finding.what for finding in app.sweeps.check() if "CASCADE" in finding.what] == [True]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 def test_policy_on_one_table_partition_rejects_children_shared_with_other_partitions(swept_postgres: Swept) -> None:
     swept_postgres.make(note="other")
@@ -88,7 +88,6 @@ def test_policy_on_one_table_partition_rejects_children_shared_with_other_partit
     assert list(findings.values()) == ['use table = "note"']
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.full_except("postgres")
 def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
@@ -108,7 +107,6 @@ def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
         assert "redrive ledger verify --repair-clock" in str(raised.value.hint)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_legal_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone(swept: Swept) -> None:
@@ -123,7 +121,6 @@ def test_legal_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone
     assert swept.notes() == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_sweep_skips_rows_with_a_null_tenant_and_still_deletes_the_others(swept: Swept) -> None:
@@ -137,7 +134,6 @@ def test_sweep_skips_rows_with_a_null_tenant_and_still_deletes_the_others(swept:
     assert swept.notes("letter") == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-fails-closed")
 def test_trigger_that_reverts_anonymisation_is_reported_and_blocks_no_other_row(swept_postgres: Swept) -> None:
     swept_postgres.make()
@@ -240,7 +236,6 @@ def test_install_does_not_block_placing_legal_holds(swept_postgres: Swept) -> No
         assert [finding.what for finding in app.sweeps.check() if finding.stops] == []
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.parametrize("hold", ["hold", "line_hold"])
 @pytest.mark.full_except("line_hold")

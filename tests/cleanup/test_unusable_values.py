@@ -11,6 +11,7 @@ from redrive.errors import ConfigError
 NOTES = {**POLICY, "holds": False}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
 def test_check_plan_and_report_name_the_tenants_with_an_invalid_period(swept: Swept) -> None:

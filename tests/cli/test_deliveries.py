@@ -49,6 +49,7 @@ def enqueue(payload: object, key: str, *flags: str) -> str:
 # enqueue and publish
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-one-delivery", "cli-commands")
 def test_enqueuing_the_same_job_twice_creates_one_delivery(folder: Path) -> None:
     first = ok("enqueue", "work", '{"n": 1}', "--key", "a", "--app", "shop:app", "-o", "json").json
@@ -61,6 +62,7 @@ def test_enqueuing_the_same_job_twice_creates_one_delivery(folder: Path) -> None
     assert len(unique) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-duplicates-listed")
 def test_timeline_records_the_cli_as_the_source_of_a_duplicate(folder: Path) -> None:
     delivery = enqueue({"n": 1}, "a")
@@ -74,6 +76,7 @@ def test_timeline_records_the_cli_as_the_source_of_a_duplicate(folder: Path) -> 
     assert "(cli, cli:ann@desk)" in ok("delivery", "timeline", delivery).out
 
 
+@pytest.mark.slow
 def test_cli_idempotency_keys_distinguish_types_and_multi_part_keys(folder: Path) -> None:
     def enqueue_with(*key: str) -> str:
         return str(ok("enqueue", "work", *key, "--app", "shop:app", "-o", "json").json["delivery"])
@@ -103,6 +106,7 @@ BAD_JSON = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("bad-json")
 @pytest.mark.parametrize("payload", BAD_JSON)
 def test_bad_json_is_refused_and_changes_nothing(folder: Path, payload: str) -> None:
@@ -124,6 +128,7 @@ def test_invalid_utf8_and_nul_payloads_are_rejected(folder: Path) -> None:
     assert call("publish", "a.b", argument, "--event-id", "1", cwd=folder).code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("payload-limit")
 def test_oversized_payloads_are_rejected(folder: Path) -> None:
     big = json.dumps("x" * 2000)
@@ -164,6 +169,7 @@ def test_enqueue_rejects_invalid_options(folder: Path, flags: list[str]) -> None
     assert ok("delivery", "list", "-o", "json").json["items"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-unknown-handler-enqueue")
 def test_enqueue_for_an_unknown_handler_requires_the_allow_unknown_flag_and_a_retry_policy(folder: Path) -> None:
     for flags, expected in (([], "--app MODULE:ATTR"), (["--app", "shop:app"], "shop:app has: die, hang, work")):
@@ -189,6 +195,7 @@ def budgets() -> list[tuple[int, str]]:
     return [(attempts, json.loads(spec)["on_unknown"]) for attempts, spec in rows]
 
 
+@pytest.mark.slow
 def test_policy_options_override_the_handler_policy(folder: Path) -> None:
     enqueue(1, "a")
     enqueue(1, "b", "--unknown", "hold")
@@ -203,6 +210,7 @@ def test_policy_options_override_the_handler_policy(folder: Path) -> None:
     assert len(budgets()) == 5
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-rejected-counted")
 def test_rejected_enqueues_and_publishes_are_counted_in_status(folder: Path) -> None:
     assert run("publish", "Order Paid", "{}", "--event-id", "1").code == 2
@@ -224,6 +232,7 @@ def test_publish_warns_when_no_destination_subscribes(folder: Path) -> None:
     assert run("publish", "Order Paid", "{}", "--event-id", "2").code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-commands")
 def test_published_bytes_arrive_unchanged(local_receiver: Receiver, folder: Path) -> None:
     ok("destination", "add", "orders", local_receiver.url("/ok"), "--allow-http")
@@ -402,6 +411,7 @@ def test_dead_count_agrees_with_dead_list(folder: Path) -> None:
     assert run("dead", "count", "--cause", "nonsense").code == 2
 
 
+@pytest.mark.slow
 def test_show_prints_the_payload_only_on_request(folder: Path) -> None:
     delivery = enqueue({"card": "4242"}, "k")
     result = ok("delivery", "show", delivery)
@@ -421,6 +431,7 @@ def test_terminal_control_characters_are_escaped(folder: Path) -> None:
     assert ok("delivery", "list", "-o", "json").json["items"][0]["key"].startswith("\x1b[31m")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-commands", "cli-exit-codes", "cli-no-prompt")
 def test_cancel_requires_confirmation_and_a_reason(folder: Path) -> None:
     delivery = enqueue(1, "k", "--delay", "1h")
@@ -494,6 +505,7 @@ def test_repair_clock_does_nothing_when_ledger_time_is_not_ahead(folder: Path) -
     assert "is consistent" in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-clock-repair")
 def test_repair_clock_resets_ledger_time_that_is_in_the_future(folder: Path) -> None:
     import time

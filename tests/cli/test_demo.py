@@ -19,7 +19,7 @@ import pytest
 from tests.support.services.process_table import command_lines
 
 # The demo is promised to take less than a minute.
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 ROOT = Path(__file__).parents[2]
 DEMO = ROOT / "examples" / "demo" / "run.py"

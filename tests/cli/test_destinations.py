@@ -103,6 +103,7 @@ def test_every_option_reaches_the_destination(folder: Path) -> None:
         assert SECRET not in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.promise("destination-registry")
 def test_change_keeps_unspecified_settings(folder: Path) -> None:
     ok("destination", "add", "orders", "https://a.example.com/x", "--max-attempts", "5", "--header", "X-A: 1")
@@ -118,6 +119,7 @@ def test_change_keeps_unspecified_settings(folder: Path) -> None:
     assert run("destination", "change", "gone", "--base", "1s").code == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-exit-codes")
 def test_adding_a_duplicate_destination_name_fails_and_leaves_no_secret_file(folder: Path) -> None:
     ok("destination", "add", "orders", "https://example.com/", "--generate-secret", "one")
@@ -176,6 +178,7 @@ def test_invalid_destination_settings_are_rejected(url: str, flags: list[str], e
     assert ok("destination", "list", "-o", "json").json == {"items": []}
 
 
+@pytest.mark.slow
 def test_forbidden_address_hint_lists_every_required_setting(folder: Path) -> None:
     result = run("destination", "add", "local", "http://10.1.2.3:443/")
     assert '--allow-http for this destination:\nallow_http = true\nallowed_private = ["10.1.2.3/32"]\n' in result.err
@@ -193,6 +196,7 @@ def test_forbidden_address_hint_lists_every_required_setting(folder: Path) -> No
 # Secrets.
 
 
+@pytest.mark.slow
 @pytest.mark.promise("secrets-are-references")
 @pytest.mark.parametrize(
     "flags",
@@ -226,6 +230,7 @@ def test_literal_secret_is_rejected_and_never_echoed(folder: Path, flags: list[s
         assert SECRET[6:].encode() not in path.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("secrets-are-references")
 def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, local_receiver: Receiver) -> None:
     old = os.umask(0)
@@ -357,6 +362,7 @@ def test_receiver_reported_duplicates_are_shown(local_receiver: Receiver) -> Non
     assert "1,234 reported by receivers" in ok("status").out
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-no-prompt")
 def test_disabling_a_destination_requires_confirmation_and_a_reason(local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))

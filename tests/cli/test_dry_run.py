@@ -296,6 +296,7 @@ def test_dry_run_of_init_creates_neither_ledger_nor_configuration(
     assert run("init", "--ledger", "sqlite:///missing/ledger.db", "--dry-run").code == 1
 
 
+@pytest.mark.slow
 def test_dry_run_of_copy_and_reopen_changes_neither_database(
     database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,6 +35,7 @@ def windows_bytes(text: str, encoding: str) -> bytes:
     return marks[encoding] + text.replace("\n", "\r\n").encode(encoding)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("files-as-people-save-them")
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
 @pytest.mark.full_except("utf-16-le")
@@ -81,6 +82,7 @@ def test_file_errors_report_their_location(folder: Path, arguments: list[str], e
     assert (result.code, expected in result.err, "max_payload" in result.err) == (2, True, False), result.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [["publish", "a", "-", "--unique"], ["doctor", "--from", "-"]])
 @pytest.mark.full_except("arguments1")
 def test_reading_from_a_closed_stdin_gives_a_clear_error(folder: Path, arguments: list[str]) -> None:
@@ -154,6 +156,7 @@ def test_a_payload_that_breaks_its_schema_is_refused_when_it_is_published(folder
         assert app.publish("order.paid", {"order": 1}, event_id=2).created
 
 
+@pytest.mark.slow
 @pytest.mark.promise("why-names-the-dead")
 def test_why_and_status_commands_report_open_dead_letters(folder: Path) -> None:
     app = Redrive()
@@ -193,6 +196,7 @@ def test_operator_can_close_an_open_circuit_breaker() -> None:
     assert "not blocked" in result.err
 
 
+@pytest.mark.slow
 def test_mutating_commands_record_their_reason() -> None:
     ok("init")
     ok("destination", "add", "shop", "https://example.com/", "--reason", "new customer")
@@ -207,6 +211,7 @@ def test_mutating_commands_record_their_reason() -> None:
     assert [reason for (reason,) in rows][:5] == reasons
 
 
+@pytest.mark.slow
 def test_settings_suggested_by_an_address_error_are_valid_toml(folder: Path) -> None:
     ok("init")
     result = run("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
@@ -230,6 +235,7 @@ def test_full_disk_and_closed_stdout_are_handled_cleanly(folder: Path) -> None:
     assert (closed.returncode, closed.stderr) == (0, b"")
 
 
+@pytest.mark.slow
 def test_sigint_while_the_cli_imports_its_modules_exits_130_without_a_traceback() -> None:
     script = f"""
 import os, signal, sys
@@ -245,6 +251,7 @@ main()
     assert (result.returncode, result.stderr) == (130, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("handler-failures-are-logged")
 def test_handler_error_is_logged_after_dict_config_disables_loggers(caplog: pytest.LogCaptureFixture) -> None:
     app = Redrive()
@@ -262,6 +269,7 @@ def test_handler_error_is_logged_after_dict_config_disables_loggers(caplog: pyte
     assert "KeyError: 'street'" in caplog.text
 
 
+@pytest.mark.slow
 def test_worker_starts_while_the_application_creates_loggers(monkeypatch: pytest.MonkeyPatch) -> None:
     loggers = logging.root.manager.loggerDict.copy()
 

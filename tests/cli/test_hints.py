@@ -88,6 +88,7 @@ def test_http_410_configured_as_a_permanent_failure_does_not_disable_the_destina
     assert ok("status", "-o", "json").json["disabled"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("gone-told")
 def test_warning_about_a_destination_disabled_by_http_410_says_how_many_deliveries_are_on_hold(
     folder: Path, local_receiver: Receiver, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch

@@ -67,6 +67,7 @@ def imported_modules(folder: Path, *arguments: str, **env: str) -> set[str]:
     return set((folder / "modules").read_text().split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "env"),
     [

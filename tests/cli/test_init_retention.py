@@ -14,6 +14,8 @@ from redrive.config.settings import load
 from redrive.domain.units import DAY
 from redrive.ledger.tables.retention import RetentionRules
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -107,6 +107,7 @@ def test_completion_offers_the_current_names(line: str, offered: str, omitted: s
     assert f'"{omitted}"' not in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["replay", "replay plan", "dead list", "dead discard", "delivery retry"])
 def test_help_shows_six_filters_and_help_all_shows_every_filter(path: str) -> None:
     def listed(flag: str) -> set[str]:

@@ -89,6 +89,7 @@ def assert_no_password(result: CliResult, code: int = 0) -> CliResult:
 # --- init and migrate
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-url")
 def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: Path) -> None:
     redacted_url = ledger.replace(f":{PASSWORD}", "")
@@ -109,6 +110,7 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
     assert [(path.name, path.read_text()) for path in folder.iterdir()] == [("redrive.toml", starter)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> None:
     result = assert_no_password(run("migrate"), 1)
@@ -146,6 +148,7 @@ def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     assert assert_no_password(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
 
 
+@pytest.mark.slow
 def test_commands_exit_4_when_the_ledger_belongs_to_another_environment(ledger: str) -> None:
     ok("init", "--environment", "prod")
     for arguments in (["init"], ["migrate"], ["migrate", "--sql"], ["check"]):
@@ -323,6 +326,7 @@ def test_check_command_reports_unsafe_database_server_settings_with_advice(ledge
     assert findings["default_transaction_read_only"]["state"] == "failed"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-check")
 def test_check_reports_missing_privileges(ledger: str) -> None:
     ok("init")
@@ -428,6 +432,7 @@ def test_check_command_fails_on_an_uninitialized_sqlite_database_and_passes_afte
     assert len(table) == len(findings) + 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-checkpoint")
 @pytest.mark.parametrize(
     ("version", "state"),

@@ -63,6 +63,7 @@ def hint(result: CliResult, name: str) -> list[str]:
     return [words for words in map(shlex.split, commands) if name in words][-1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("hints-pasted")
 @pytest.mark.parametrize("options", [("--app", APP), ("--ledger", URL), ("--profile", "prod")], ids=lambda o: o[0])
 def test_pasted_hints_reach_the_same_ledger(app: Redrive, options: tuple[str, str]) -> None:
@@ -77,6 +78,7 @@ def test_pasted_hints_reach_the_same_ledger(app: Redrive, options: tuple[str, st
     assert not Path("redrive.db").exists()
 
 
+@pytest.mark.slow
 def test_user_data_and_json_results_are_unchanged(app: Redrive) -> None:
     (delivery,) = app.operations.search().items
     (group,) = ok("failures", "--app", APP, "-o", "json").json["items"]
@@ -139,6 +141,7 @@ def test_commands_stay_on_one_line_of_a_narrow_terminal(
     assert (printed.count(f"redrive --app {APP} ledger migrate"), printed.count(text)) == (7, 1)
 
 
+@pytest.mark.slow
 def test_console_shows_the_options_only_to_unrestricted_users(app: Redrive) -> None:
     browser = TestClient(Console(app), headers=SAME_ORIGIN)
 
@@ -206,6 +209,7 @@ app.handler("private", store_error_message=False)(lambda ctx, payload: fail())
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_new_project", [True, False])
 def test_starter_file_stores_redacted_messages_unless_the_handler_opts_out(is_new_project: bool) -> None:
     with Path("hinted_shop.py").open("a") as module:

@@ -104,6 +104,7 @@ def remote(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RemoteCl
     shop.engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-remote")
 def test_every_command_works_over_the_api_or_requires_database_access(
     remote: RemoteCli, monkeypatch: pytest.MonkeyPatch

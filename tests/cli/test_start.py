@@ -32,6 +32,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 # init, migrate, version
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-commands")
 def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
     result = ok("init")
@@ -52,6 +53,7 @@ def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
     assert second.err == ""
 
 
+@pytest.mark.slow
 @pytest.mark.promise("migrations", "cli-commands")
 def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> None:
     (folder / "redrive.db").touch()
@@ -128,6 +130,7 @@ TABLES = (
 """Settings that only a file can have."""
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-precedence")
 def test_every_setting_has_a_cli_flag_and_an_environment_variable() -> None:
     text = ok("config", "--help", env={"COLUMNS": "200", "TERM": "dumb"}).out
@@ -363,6 +366,7 @@ def test_a_broken_pipe_ends_quietly(folder: Path) -> None:
     os.close(writer)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-completion")
 def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> None:
     ok("init")

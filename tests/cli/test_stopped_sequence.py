@@ -5,6 +5,8 @@ from tests.support.cli_rig import ok, run
 
 from redrive import Permanent, Redrive
 
+pytestmark = pytest.mark.slow
+
 SEQUENCE = "order:42"
 
 

@@ -24,6 +24,8 @@ from redrive.ledger.limits import gates
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 
 def act(line: str) -> Any:
     return ok(*shlex.split(line), "--reason", "incident", "-o", "json").json

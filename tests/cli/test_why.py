@@ -19,6 +19,8 @@ from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import TenantTally, WorkerReport
 from redrive.ledger.limits import gates
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=["sqlite", "postgres"])
 def ledger(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:

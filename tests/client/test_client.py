@@ -43,6 +43,7 @@ def address(testbed: ConsoleRig) -> Iterator[str]:
     server.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("client-as-library")
 def test_client_returns_the_same_results_as_the_library(testbed: ConsoleRig, address: str) -> None:
     app = testbed.app
@@ -96,6 +97,7 @@ def test_client_returns_the_same_results_as_the_library(testbed: ConsoleRig, add
             remote_ops.show("dlv_00000000000000000000000000")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("client-as-library")
 def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, address: str) -> None:
     dead = testbed.publish(3, "default")
@@ -143,6 +145,7 @@ def test_client_refuses_an_unattended_second_replay_without_evidence_of_a_fix(
         assert ada.releases.start(plan.id, attended=True).state == "releasing"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("client-as-library")
 def test_replay_and_discard_are_rejected_if_the_selection_changed_since_the_preview(
     testbed: ConsoleRig, address: str
@@ -223,6 +226,7 @@ def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig, monke
             server.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-at-once")
 def test_two_hundred_concurrent_clients_all_succeed(testbed: ConsoleRig, address: str) -> None:
     token, start = testbed.token("ada"), threading.Barrier(200)

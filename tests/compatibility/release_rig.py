@@ -89,4 +89,4 @@ def current_release(folder: Path, label: str = "new") -> Release:
 RELEASES = [{"version": version, "commit": commit} for version, commit in commits().items()]
 
 DEFAULT_BUILD = "0.6.0.dev0+1167db8"
-"""The build that ``make test`` upgrades from. Its schema is older than the current one, so the upgrade migrates."""
+"""The build that CI upgrades from. Its schema is older than the current one, so the upgrade migrates."""

@@ -83,6 +83,7 @@ def test_released_request_classes_keep_their_arguments() -> None:
     assert redrives.Redrives(None, 10).limit == 10
 
 
+@pytest.mark.slow
 def test_released_views_accept_released_requests_and_return_released_responses(app: Redrive) -> None:
     caller, job_id = Caller(app, ADMIN), app.enqueue("report", {}, key="1").delivery_id
     assert deliveries.show_delivery(caller, deliveries.OneDelivery(job_id)).id == job_id
@@ -96,6 +97,7 @@ def test_released_views_accept_released_requests_and_return_released_responses(a
         deliveries.show_delivery(Caller(app, ACME), deliveries.OneDelivery(job_id))
 
 
+@pytest.mark.slow
 def test_destination_name_resolves_to_its_limit_scopes(app: Redrive) -> None:
     def scopes(name: str, tenant: str | None = None) -> list[str]:
         return [gate.name for gate in app.ledger.read_sync(lambda tx: gate_names.destination(tx, name, tenant))]
@@ -118,6 +120,7 @@ def test_replay_shared_with_another_tenant_includes_own_deliveries_but_is_not_vi
         access.visible(ACME, view)
 
 
+@pytest.mark.slow
 def test_check_tenant_rejects_other_tenants_and_event_types(app: Redrive) -> None:
     job = app.operations.show(app.enqueue("report", {}, key="1").delivery_id)
     preview.check_tenant(ACME, replace(job, tenant="acme", event_type="order.paid"))
@@ -139,6 +142,7 @@ def test_missing_indexes_accepts_a_graph_and_yields_tuples() -> None:
     engine.dispose()
 
 
+@pytest.mark.slow
 def test_admit_and_seen_apply_the_callers_restrictions(app: Redrive) -> None:
     caller = Caller(app, ACME)
     authorization.admit(caller, Role.OPERATOR, of_tenants=True, of_events=True)

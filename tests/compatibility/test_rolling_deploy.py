@@ -147,6 +147,7 @@ def new(folder: Path) -> Iterator[Release]:
     release.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
 @pytest.mark.full_except(DEFAULT_BUILD)
 def test_old_and_new_versions_can_share_one_ledger(

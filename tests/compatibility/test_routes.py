@@ -100,6 +100,7 @@ def _is_as_wide(key: str, before: Any, now: Any) -> bool:
     return bool(now <= before if key in LOWER_BOUNDS else now >= before if key in UPPER_BOUNDS else now == before)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", RELEASES)
 def test_api_keeps_every_route_and_field_of_earlier_versions(release: str) -> None:
@@ -108,6 +109,7 @@ def test_api_keeps_every_route_and_field_of_earlier_versions(release: str) -> No
     assert sorted(facts - guarantees(openapi())) == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", commits(since="0.6.0.dev0+1167db8"))
 @pytest.mark.full_except("0.6.0.dev0+1167db8")

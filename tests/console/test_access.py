@@ -65,6 +65,7 @@ def test_every_page_requires_sign_in(testbed: ConsoleRig) -> None:
     assert (rejected.status_code, "Unknown token" in rejected.text) == (401, True)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-closed")
 def test_sign_in_link_works_once_and_sign_out_ends_the_session(testbed: ConsoleRig) -> None:
     browser = TestClient(Console(testbed.app), headers=SAME_ORIGIN, follow_redirects=False)
@@ -82,6 +83,7 @@ def test_sign_in_link_works_once_and_sign_out_ends_the_session(testbed: ConsoleR
     assert TestClient(Console(testbed.app), cookies=old_cookies, follow_redirects=False).get("/").status_code == 303
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-closed")
 def test_form_can_be_resubmitted_after_the_session_expires(testbed: ConsoleRig) -> None:
     """This matters most for Halt: an operator who believes that a replay has stopped will not check again."""
@@ -168,6 +170,7 @@ def test_cross_site_posts_are_rejected(testbed: ConsoleRig, headers: dict[str, s
     assert bool(testbed.app.operations.pausing.active_pauses().pauses) is accepted
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-posts")
 def test_malformed_posts_are_rejected(testbed: ConsoleRig) -> None:
     path = f"/destinations/{testbed.destination('portal')}/pause"
@@ -213,6 +216,7 @@ def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
     assert testbed.app.plans.show(redrive).state == "planned"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-posts", "console-refusals")
 def test_cross_site_posts_are_audited_at_a_limited_rate(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
@@ -376,6 +380,7 @@ def test_pages_do_not_change_with_work_that_the_user_may_not_see(
         assert page == renderings[1][path], path
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-tenants")
 def test_responses_do_not_reveal_another_tenants_delivery(testbed: ConsoleRig) -> None:
     for tenant in ("acme", "zoe"):
@@ -452,6 +457,7 @@ def test_console_mounts_under_any_path(testbed: ConsoleRig, prefix: str) -> None
     assert len(visited) > 20
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-mounts")
 def test_host_application_can_authenticate_users(testbed: ConsoleRig) -> None:
     async def resolve_actor(request: Request) -> Actor | None:
@@ -475,6 +481,7 @@ def test_host_application_can_authenticate_users(testbed: ConsoleRig) -> None:
     assert (entry.entry.actor, entry.entry.role, entry.entry.source) == ("ada", "operator", "console")
 
 
+@pytest.mark.slow
 def test_theme_button_cycles_through_light_dark_and_system(testbed: ConsoleRig) -> None:
     ops = testbed.browser()
     themes = []

@@ -62,6 +62,7 @@ def test_summary_keeps_identifiers_and_masks_credentials(payload: object, summar
     assert summarize_arguments(json.dumps(payload).encode()) == summary
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rig", ["sqlite", "postgres"], indirect=True)
 def test_only_operators_read_arguments_and_only_of_their_tenants_jobs(rig: ConsoleRig) -> None:
     rig.destination("orders")
@@ -86,6 +87,7 @@ def test_only_operators_read_arguments_and_only_of_their_tenants_jobs(rig: Conso
     assert (summaries[small], len(summaries[large]), "planted" in summaries[large]) == ("order=7", MAX_LENGTH, False)
 
 
+@pytest.mark.slow
 def test_console_shows_arguments_on_request_and_audits_each_page(rig: ConsoleRig, monkeypatch) -> None:
     job, browser, viewer = enqueue(rig, {"to": "<i>planted"}), rig.browser(), rig.browser("vi", Role.VIEWER)
     page = browser.get("/deliveries?handler=job").text
@@ -121,6 +123,7 @@ def test_console_has_only_the_columns_that_some_row_fills(rig: ConsoleRig) -> No
     assert headings[1] - headings[0] == {"Lock", "Sequence", "Scope", "Destination"}
 
 
+@pytest.mark.slow
 def test_commands_show_arguments_on_request_and_name_the_sequence(rig: ConsoleRig) -> None:
     job = enqueue(rig, {"order": 7}, sequence="account-3")
     rig.app.ledger.transact_sync(turns.advance)
@@ -142,6 +145,7 @@ def test_commands_show_arguments_on_request_and_name_the_sequence(rig: ConsoleRi
     assert ["DESTINATION" in ok("dead", "count", env=env).out for env in (pipe, terminal)] == [True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("message", [None, "'email'"])
 def test_a_failure_without_its_message_names_the_setting(rig: ConsoleRig, message: str | None) -> None:
     job, browser = enqueue(rig, None), rig.browser()

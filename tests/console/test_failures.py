@@ -18,6 +18,8 @@ from redrive.domain.actor import Role
 from redrive.insight.failures import snapshot
 from redrive.insight.failures.survey import ScanLimits
 
+pytestmark = pytest.mark.slow
+
 RETRIES = Policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR)
 
 
@@ -42,7 +44,6 @@ def outage(rig: ConsoleRig, *names: str) -> None:
     rig.work(BUSY, handlers=("webhook",))
 
 
-@pytest.mark.slow
 @pytest.mark.promise("console-says-why")
 def test_overview_names_a_handler_bug_an_outage_and_a_stuck_tenant(rig: ConsoleRig) -> None:
     outage(rig, "crm")
@@ -106,7 +107,6 @@ def test_failure_of_one_tenant_in_several_handlers_pauses_the_tenant(rig: Consol
     ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"rate": "1/h"}, {"concurrency": 1}])
 def test_tenant_stuck_behind_its_limit_is_unblocked_with_two_clicks(rig: ConsoleRig, limit: dict[str, str]) -> None:
     rig.app.limits.set(ACME, max_waiting=100, **limit)  # type: ignore[arg-type]
@@ -142,7 +142,6 @@ def test_transient_failures_are_folded_and_their_destination_is_not_healthy(rig:
     assert rig.ids["crm"] in ops.get("/destinations?status=retrying").text
 
 
-@pytest.mark.slow
 def test_large_backlog_is_marked_incomplete_and_then_as_counted_earlier(
     rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -70,6 +70,7 @@ def record_runs(tx: Tx, now: int, seqs: Sequence[int]) -> None:
     schedules.record(tx, now, "nightly", [(now - number, DueDecision.RUN, seq) for number, seq in enumerate(seqs)])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-growth")
 def test_rows_read_per_page_do_not_grow_with_the_ledger(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch

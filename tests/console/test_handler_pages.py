@@ -59,6 +59,7 @@ def test_a_workers_attempts_appear_in_every_range(scenario: ConsoleRig) -> None:
     assert browser.get("/handlers/%00").status_code == 422
 
 
+@pytest.mark.slow
 def test_reports_of_several_workers_add_up_and_quantiles_are_within_ten_percent(scenario: ConsoleRig) -> None:
     generator = random.Random(1)
     durations = [round(generator.lognormvariate(11, 1.5)) for _ in range(1200)]
@@ -80,6 +81,7 @@ def test_reports_of_several_workers_add_up_and_quantiles_are_within_ten_percent(
         ]
 
 
+@pytest.mark.slow
 def test_statistics_expire_however_rarely_workers_report(scenario: ConsoleRig) -> None:
     scenario.desk.pass_time(30 * SECOND)
     for _ in range(20):
@@ -117,6 +119,7 @@ def test_backlog_is_counted_by_handler_and_capped_counts_are_marked(
     assert (backlogs["other"].due, backlogs["other"].dead) == (Count(1), Count(0, more=True))
 
 
+@pytest.mark.slow
 def test_an_operator_pauses_and_resumes_a_handler_on_its_page(scenario: ConsoleRig) -> None:
     scenario.desk.enqueue("a")
     browser = scenario.browser(role=Role.OPERATOR)

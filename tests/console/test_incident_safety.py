@@ -32,6 +32,7 @@ def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
         yield rig
 
 
+@pytest.mark.slow
 def test_confirmation_to_replay_possibly_delivered_webhooks_is_invalid_once_the_filter_is_changed(
     testbed: ConsoleRig,
 ) -> None:
@@ -62,6 +63,7 @@ def test_dead_letters_with_gateway_errors_count_as_possibly_delivered_except_for
     assert len(testbed.app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items) == unknown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["tenant", "scope", "destination", "handler"])
 @pytest.mark.full_except("destination")
 def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str) -> None:
@@ -133,6 +135,7 @@ def test_every_page_renders_at_every_stage_of_an_incident(testbed: ConsoleRig) -
     assert health() == [HealthLevel.WORKS]
 
 
+@pytest.mark.slow
 def test_destination_shows_as_healthy_after_a_successful_replay_even_if_a_larger_one_has_not_started(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -234,6 +234,7 @@ def test_every_page_has_a_layout_check() -> None:
     assert [path for path in PAGES if not path.endswith((".csv", ".json")) and route(path) not in checked] == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-accessible")
 @pytest.mark.parametrize("name", VIEWS)
 @pytest.mark.full_except("letters")

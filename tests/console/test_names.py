@@ -17,6 +17,7 @@ LABEL = re.compile(r'<label for="([^"]+)"[^>]*>([^<]+)<')
 LINK = re.compile(r'href="(/[^"#]*)')
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-names")
 def test_element_ids_and_labels_are_unique_on_each_page(tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as rig:

@@ -49,6 +49,8 @@ from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
+pytestmark = pytest.mark.slow
+
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 ONCE = Policy(max_attempts=1, max_age=HOUR)
 
@@ -655,7 +657,6 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(
     assert testbed.app.plans.list()[0].selected == 3
 
 
-@pytest.mark.slow
 @pytest.mark.promise("console-late")
 def test_replay_plan_page_can_check_for_matching_dead_letters_added_since_the_plan_was_created(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch

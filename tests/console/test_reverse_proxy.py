@@ -24,6 +24,8 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.errors import PayloadTooLarge
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 CONFIG = """
 trusted_proxies = ["127.0.0.2"]

@@ -83,6 +83,7 @@ def error_of(response: Response) -> str:
     return visible(match[1])
 
 
+@pytest.mark.slow
 def test_search_redirects_to_filter_parameters_and_chips_remove_them(rig: ConsoleRig, ops: TestClient) -> None:
     response = search(ops, "/deliveries?state=dead", "handler:mail error:KeyError location:app.py:12 since:3h")
     assert dict(response.url.params) == {
@@ -138,6 +139,7 @@ def test_destination_name_is_resolved_within_the_tenant(rig: ConsoleRig, ops: Te
     assert dict(by_word.url.params) == {"status": "500", "destination": rig.ids["crm"]}
 
 
+@pytest.mark.slow
 def test_pasted_id_opens_its_object(rig: ConsoleRig, ops: TestClient) -> None:
     for name, section in {"mail": "deliveries", "replay": "redrives", "crm": "destinations"}.items():
         assert search(ops, "/audit?since=1h", f" {rig.ids[name]} ").url.path == f"/{section}/{rig.ids[name]}"
@@ -190,6 +192,7 @@ def test_mistyped_url_parameter_does_not_widen_an_action(ops: TestClient, mistak
     assert ops.post(f"/deliveries/hold?tenant=acme&{mistake}", data={"reason": "x"}).status_code == 422
 
 
+@pytest.mark.slow
 def test_replay_page_previews_exactly_the_searched_selection(rig: ConsoleRig, ops: TestClient) -> None:
     action, _ = form(search(ops, "/redrives/new", "mail KeyError").text, "Replay 1")
     assert "handler=mail&error=KeyError" in action
@@ -208,6 +211,7 @@ def test_unknown_handler_gets_a_suggestion(ops: TestClient) -> None:
     assert "mean mail?" in visible(search(ops, "/deliveries", "handler:mial").text)
 
 
+@pytest.mark.slow
 def test_restricted_user_learns_no_names_and_keeps_their_tenant(rig: ConsoleRig) -> None:
     user = rig.browser("own", Role.VIEWER, ["acme"])
     assert dict(search(user, "/deliveries", "zoe").url.params) == {"q": "zoe"}
@@ -232,6 +236,7 @@ def test_audit_search_applies_to_the_list_and_its_export(ops: TestClient) -> Non
     assert len(ops.get(link(response.text, "Download as CSV")).text.splitlines()) == 2
 
 
+@pytest.mark.slow
 def test_destinations_and_pauses_are_paginated_and_searchable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.console.paging.PAGE_SIZE", 2)
     with console_rig(tmp_path / "ledger.db") as rig:

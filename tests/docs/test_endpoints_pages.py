@@ -44,6 +44,7 @@ def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.Cap
         assert capsys.readouterr().out == f"mail to acme: {receiver.url} is disabled\n"
 
 
+@pytest.mark.slow
 def test_signature_examples_sign_with_an_imported_secret_and_rotate_it() -> None:
     with closing(SandboxReceiver()) as receiver:
         local = AddressPolicy.build(["127.0.0.0/8"], [receiver.port], allow_http=True)

@@ -18,6 +18,8 @@ from tests.support.pages import examples
 from redrive import Redrive, Unknown
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.slow
+
 Load = Callable[[str], ModuleType]
 
 
@@ -56,7 +58,6 @@ def test_schedule_example_passes_its_payload_and_due_time(load: Load, capsys: py
     assert "1 days before 2026-08-21" in capsys.readouterr().out
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("lookups", "charges"), [([True], 1), ([False], 2), ([None, True], 1)])
 def test_payment_example_checks_for_an_existing_charge_before_retrying(
     load: Load, lookups: list[bool | None], charges: int
@@ -81,7 +82,6 @@ def test_outbox_example_commits_or_rolls_back_the_order_row_and_its_event_togeth
     assert [event.created for event in republished] == [False, True]
 
 
-@pytest.mark.slow
 def test_a_destination_is_registered_and_changed(load: Load) -> None:
     export, *commands = "".join(examples("webhooks/sending", "sh")).replace("\\\n", "").splitlines()
     for command in commands:
@@ -93,7 +93,6 @@ def test_a_destination_is_registered_and_changed(load: Load) -> None:
     assert page.app.publish("order.item.added", {}, event_id="item", tenant="acme").deliveries == ()
 
 
-@pytest.mark.slow
 def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
     page = load("start/fastapi")
     with TestClient(page.api) as client:

@@ -11,6 +11,7 @@ from tests.support.cli_rig import call, environment
 from tests.support.pages import examples
 
 
+@pytest.mark.slow
 @pytest.mark.promise("jobs-page")
 def test_first_task_and_testing_guide_examples_run(tmp_path: Path) -> None:
     shop, enqueue, *_ = examples("jobs/tasks")

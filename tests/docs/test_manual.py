@@ -48,6 +48,7 @@ def test_guides_have_at_most_40000_words() -> None:
     assert 0 < sum(len(page.read_text("utf-8").split()) for page in guides) <= 40_000
 
 
+@pytest.mark.slow
 def test_pages_named_in_the_source_and_examples_exist() -> None:
     links = links_in(git("grep", "-hE", LINK, "--", "src", "examples", "benchmarks", "tools", ":!*/migrations/*"))
     assert [link for link in links if not resolves(link)] == []

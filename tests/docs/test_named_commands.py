@@ -13,6 +13,8 @@ from tests.support.commands import COMMAND, ROOT_COMMAND, unknown_commands
 from redrive.cli.command import OPTIONS_WITH_VALUE
 from redrive.cli.main import MODULES, application, first_word
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 TEXTS = (
     *ROOT.glob("*.md"),
@@ -74,7 +76,6 @@ def outline(command: Any) -> Any:
     return options, {name: outline(subcommand) for name, subcommand in getattr(command, "commands", {}).items()}
 
 
-@pytest.mark.slow
 def test_lazily_loaded_command_has_all_its_options() -> None:
     assert set(ROOT_COMMAND.commands) == {*MODULES, "policy"}
     for word in MODULES:

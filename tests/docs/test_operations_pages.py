@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok
 
+pytestmark = pytest.mark.slow
+
 DOCS = Path(__file__).parents[2] / "docs"
 
 

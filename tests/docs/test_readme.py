@@ -114,6 +114,7 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
         yield Reader(tmp_path, stack)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("readme-example")
 @pytest.mark.parametrize("install", [False, pytest.param(True, marks=pytest.mark.full)], ids=["installed", "pip"])
 def test_readme_runs_from_top_to_bottom(reader: Reader, install: bool) -> None:
@@ -131,6 +132,7 @@ def test_readme_runs_on_postgres_with_only_the_url_changed(reader: Reader, datab
     assert list(reader.folder.glob("*.db")) == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-tutorial")
 @pytest.mark.promise("readme-quickstart")
 def test_tutorial_recovers_only_the_failed_jobs_and_webhook(reader: Reader) -> None:

@@ -19,6 +19,7 @@ allow_http = true
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recovery-runbook")
 def test_documented_four_commands_replay_dead_letters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)

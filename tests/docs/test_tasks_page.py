@@ -11,6 +11,8 @@ from tests.support.pages import examples
 from redrive import ConfigError, Conflict, Permanent, Redrive
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def shop(tmp_path, monkeypatch):

@@ -13,6 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 LOG = ROOT / "examples" / "doctor" / "log.csv"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-page", "doctor-shows-the-path")
 def test_documented_output_matches_the_command() -> None:
     page = (ROOT / "docs" / "operate/incidents.md").read_text("utf-8")
@@ -48,6 +49,7 @@ def test_doctor_exits_0_and_notes_missing_columns_for_a_job_log_without_a_retry_
     assert "no attempt numbers" in result.err
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 def test_doctor_command_diagnoses_the_ledger_when_no_log_file_is_given(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -87,6 +87,7 @@ def test_a_task_that_enqueues_itself_is_reported_even_if_it_recovers() -> None:
     assert rules(examine([entry for run in runs for entry in run])) == [["replay_of_replay"]]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("shape", ["array", "wrapped", "nested", "keyed", "strings"])
 def test_large_json_log_is_parsed_incrementally_in_bounded_memory(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:

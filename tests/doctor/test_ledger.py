@@ -51,6 +51,7 @@ def triggered_rules(app: Redrive) -> list[list[Rule]]:
     return [[finding.rule for finding in suspect.findings] for suspect in examine_ledger(app.ledger).suspects]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
 def test_doctor_reports_nothing_for_a_normal_workload(app: Redrive) -> None:
@@ -144,6 +145,7 @@ def test_doctor_reports_retries_that_never_succeed_or_need_the_last_attempt(wher
         ) in doctor_findings(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
@@ -261,6 +263,7 @@ def test_halting_and_resuming_a_replay_is_not_reported_as_a_loop(where: Path | s
         assert examine_ledger(harness.ledger).suspects == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 def test_doctor_counts_only_unreplayed_dead_letters_of_an_expired_replay_plan(where: Path | str) -> None:

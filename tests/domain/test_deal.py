@@ -23,6 +23,7 @@ def next_order(weights: dict[int, int], last: int, remaining: int) -> tuple[list
     return after, last, 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("weights-are-served")
 @given(WEIGHTS, COUNTS)
 def test_weighted_round_robin_gives_the_same_totals_in_one_call_or_several(
@@ -42,6 +43,7 @@ def test_weighted_round_robin_gives_the_same_totals_in_one_call_or_several(
     assert +totals == +Counter(single_deal)
 
 
+@pytest.mark.slow
 @given(WEIGHTS, st.integers(0, 500))
 def test_each_tenant_stays_within_one_round_of_its_weighted_allocation(weights: dict[int, int], count: int) -> None:
     turns, _ = allocate_leases(weights, -1, 0, count)

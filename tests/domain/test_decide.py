@@ -168,6 +168,7 @@ def test_every_combination_of_state_outcome_and_policy_yields_a_decision() -> No
     assert decided == len(Disposition) * 3 * len(OnUnknown) * len(OutcomeKind) * len(Category)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("decide-within-budget")
 @settings(deadline=None, max_examples=150)
 @given(st.integers(0, 2**32), st.integers(1, 12), st.integers(0, 2 * HOUR), POLICIES)
@@ -380,6 +381,7 @@ def test_delivery_to_a_disabled_destination_is_put_on_hold_and_dead_lettered_at_
 # ---- a cancellation that was asked for while it ran --------------------------------------------
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=200)
 @given(STANDINGS, OUTCOMES, POLICIES)
 def test_requested_cancellation_applies_unless_the_attempt_succeeded(

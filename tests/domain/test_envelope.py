@@ -93,6 +93,7 @@ def test_payload_version_must_be_a_small_positive_integer(version: Any) -> None:
 # ---- corruption -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("envelope-corrupt")
 @settings(deadline=None)
 @given(st.binary(min_size=1, max_size=64), st.data())

@@ -40,6 +40,7 @@ def test_jains_fairness_index_matches_known_values(shares: list[float], index: f
     assert actual == (None if index is None else pytest.approx(index))
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 10**9), min_size=1, max_size=50).filter(any))
 def test_jains_index_is_between_one_nth_and_one_and_scale_invariant(shares: list[int]) -> None:
     index, scaled = jain_index(shares), jain_index([share * 1000 for share in shares])

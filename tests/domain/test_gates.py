@@ -79,6 +79,7 @@ def test_default_rate_limit_burst_is_100_ms_worth_of_tokens_and_at_least_one_tok
 steps = st.lists(st.tuples(st.integers(0, 5_000_000), st.integers(0, 50)), min_size=1, max_size=60)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("rate-within-its-burst")
 @given(sound_rates, st.integers(1, 100), steps)
 def test_token_bucket_never_grants_more_than_burst_plus_rate_in_any_time_window(
@@ -98,6 +99,7 @@ def test_token_bucket_never_grants_more_than_burst_plus_rate_in_any_time_window(
             assert last - first + 1 <= burst + (starts[last] - begin) * 1000 / interval
 
 
+@pytest.mark.slow
 @given(sound_rates, st.integers(1, 100), steps)
 def test_bucket_stays_in_bounds_and_refills_at_the_predicted_time(
     rate: Rate, burst: int, asked: list[tuple[int, int]]
@@ -165,6 +167,7 @@ def test_zero_concurrency_is_refused_with_a_hint_to_pause() -> None:
     assert "pause" in (caught.value.hint or "")
 
 
+@pytest.mark.slow
 @given(rates, st.none() | st.integers(1, MAX_TOKENS))
 def test_bucket_state_fits_in_63_bits(rate: Rate, burst: int | None) -> None:
     try:

@@ -110,6 +110,7 @@ SCALARS = (
 PARTS = st.recursive(SCALARS, lambda inner: st.lists(inner, max_size=3).map(tuple), max_leaves=8)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-derived")
 @settings(deadline=None)
 @given(PARTS)
@@ -119,6 +120,7 @@ def test_key_encoding_matches_the_reference_implementation_and_round_trips(part:
     assert typed(tuple(reference_parse(encoded))) == typed((part,))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-typed")
 @settings(deadline=None)
 @given(st.lists(PARTS, min_size=1, max_size=3), st.lists(PARTS, min_size=1, max_size=3))
@@ -338,6 +340,7 @@ def test_malformed_id_text_is_rejected(text: str) -> None:
 NAMES = st.text(st.characters(exclude_categories=["Cs"]), max_size=12)
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(NAMES, st.integers(1, 32767), NAMES, NAMES)
 def test_handler_and_queue_hashes_are_63_bit_numbers_matching_the_reference(

@@ -96,6 +96,7 @@ def test_jittered_delay_never_exceeds_the_cap(jitter: Jitter, u: float) -> None:
     assert policy.delay(20, u) == expected[jitter]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("policy-bounds")
 @settings(deadline=None)
 @given(any_policy(), HUGE, st.floats(allow_nan=True, allow_infinity=True))
@@ -105,6 +106,7 @@ def test_every_delay_is_a_whole_number_between_floor_and_cap(policy: Policy, att
     assert policy.floor <= delay <= policy.cap
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(any_policy(), st.integers(1, 1000), UNIT, UNIT)
 def test_delay_grows_with_the_random_value_and_max_delay_with_the_attempt(
@@ -114,6 +116,7 @@ def test_delay_grows_with_the_random_value_and_max_delay_with_the_attempt(
     assert policy.delay(n, min(u, v)) <= policy.delay(n, max(u, v))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("policy-bounds")
 @settings(deadline=None)
 @given(
@@ -217,6 +220,7 @@ def test_huge_retry_after_is_clamped(retry_after_us: int) -> None:
     assert replace(policy, retry_after_cap=0).delay(1, 0.5, retry_after_us) == SECOND // 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("policy-retry-after-floor")
 @settings(deadline=None)
 @given(any_policy(), HUGE, st.floats(allow_nan=True, allow_infinity=True), HUGE)
@@ -359,6 +363,7 @@ def test_serialized_policy_and_its_hash_match_golden_values() -> None:
     assert Policy.from_spec(GOLDEN_SPEC) == GOLDEN
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(any_policy())
 def test_policy_round_trips_through_serialization(policy: Policy) -> None:

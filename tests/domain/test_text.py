@@ -20,6 +20,7 @@ BOMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.promise("files-as-people-save-them")
 @given(st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0")), st.sampled_from(sorted(BOMS)))
 def test_text_with_a_bom_is_converted_to_utf8(text: str, encoding: str) -> None:

@@ -97,6 +97,7 @@ def clock_change_days(name: str) -> list[int]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-clock-changes")
 @pytest.mark.parametrize("name", ZONES)
 @pytest.mark.full_except("America/New_York")

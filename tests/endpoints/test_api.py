@@ -62,6 +62,7 @@ def user(saas, role=Role.CUSTOMER, tenants=("acme",), api=None):
     return ApiUser(api or Api(saas.app, read_config=False), saas.app.tokens.create("ada", role, tenants=tenants)[0])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("customer-role", "api-described")
 def test_customer_manages_an_endpoint_over_http(saas):
     saas.app.configure_webhooks(endpoint_template={"event_types": CATALOG})
@@ -214,6 +215,7 @@ def test_client_does_not_repeat_a_call_that_may_have_taken_effect(saas, connect,
     assert (len(saas.acme.list()), len(saas.acme.deliveries(endpoint).items)) == (2, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("customer-role")
 def test_customers_errors_name_no_settings_or_commands(saas, connect, monkeypatch, caplog):
     saas.app.configure_webhooks(endpoint_template={"max_endpoints": 1})
@@ -299,6 +301,7 @@ def test_signatures_survive_a_round_trip_through_the_client(saas, connect):
     assert destinations.get(saas.acme.create(settings.url).id).is_endpoint
 
 
+@pytest.mark.slow
 def test_tenants_staff_see_endpoint_actions_in_the_audit_log_and_timeline(saas, connect):
     endpoint = saas.acme.create(saas.hooks.url("/acme"))
     event = saas.publish()

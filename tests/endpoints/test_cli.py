@@ -14,6 +14,8 @@ from redrive import DestinationSettings, SigningSecret
 from redrive.console import Console
 from redrive.domain.actor import Role
 
+pytestmark = pytest.mark.slow
+
 NEW_KEY = "a newer key of 32 characters or more"
 
 

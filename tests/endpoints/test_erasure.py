@@ -88,6 +88,7 @@ def test_resend_that_races_with_the_erasure_is_refused_or_cancelled(saas):
     assert len(saas.received()) == 10
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 def test_only_staff_can_erase_an_event_that_a_staff_destination_needs(saas):
     saas.app.destinations.add("crm", DestinationSettings(saas.hooks.url("/crm"), allow_http=True), tenant="acme")

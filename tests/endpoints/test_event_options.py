@@ -21,6 +21,8 @@ from redrive.ledger.statements import sql
 from redrive.receiver import verify
 from redrive.recovery.resend import Resend
 
+pytestmark = pytest.mark.slow
+
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 on_postgres = pytest.mark.parametrize("saas", ["postgres"], indirect=True)
 
@@ -104,7 +106,6 @@ def test_claim_that_is_repeated_after_a_lost_response_has_the_version(saas, endp
 
 
 @on_sqlite
-@pytest.mark.slow
 def test_client_and_cli_pass_the_options(saas, endpoint):
     at = (datetime.now(UTC) + timedelta(days=1)).replace(microsecond=0)
     token = saas.app.tokens.create("ada", Role.OPERATOR, tenants=["acme"])[0]

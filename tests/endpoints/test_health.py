@@ -11,7 +11,7 @@ from redrive.endpoints import upkeep
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 
-pytestmark = pytest.mark.promise("endpoint-health")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-health")]
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 PERIODS = {"failing_after": "2s", "disable_after": "4s"}
 NO_RETRIES = {"max_attempts": 1}
@@ -43,7 +43,6 @@ def add_destination(saas, name, **settings):
     return saas.app.destinations.add(name, settings, tenant="acme").destination_id
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres-404")
 @pytest.mark.parametrize("status", [404, 500])
 def test_endpoint_is_disabled_after_the_period_and_each_notice_arrives_once(saas, status):
@@ -60,7 +59,6 @@ def test_endpoint_is_disabled_after_the_period_and_each_notice_arrives_once(saas
     assert len(saas.received()) == 6
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite-404")
 @pytest.mark.parametrize("status", [404, 500])
 def test_ordinary_destination_is_disabled_only_without_a_success_in_the_period(saas, status):
@@ -87,7 +85,6 @@ def test_local_faults_and_jobs_do_not_count(saas):
     assert (saas.received(), saas.acme.get(endpoint).status, notices) == ([], "active", [])
 
 
-@pytest.mark.slow
 def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     notices = []
 
@@ -107,7 +104,6 @@ def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     assert sorted(notices) == sorted(("disabled", "acme", endpoint.id, endpoint.url, "gone") for endpoint in endpoints)
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_enabling_is_not_a_recovery_and_a_second_disable_is_announced(saas):
     notices = collect_notices(saas)
@@ -131,7 +127,6 @@ def test_manual_disable_and_removal_send_no_notice(saas):
     assert (notices, len(saas.received())) == ([], 3)
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_disabled_event_reaches_staff_destinations_but_no_endpoint(saas):
     saas.acme.create(saas.hooks.url("/acme"), event_types=["order.paid"])
@@ -144,7 +139,6 @@ def test_disabled_event_reaches_staff_destinations_but_no_endpoint(saas):
     assert len(saas.acme.deliveries(catch_all).items) == 1
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
     endpoint = saas.acme.disable(saas.acme.create(saas.hooks.url("/acme")))

@@ -10,6 +10,8 @@ from tests.support.endpoints_rig import CUSTOMER, concurrently
 from redrive import AddressPolicy, Conflict, DestinationSettings, ForbiddenAddress, InvalidInput, NotFound
 from redrive.errors import QuotaExceeded, RateLimited
 
+pytestmark = pytest.mark.slow
+
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 INVALID = {
     "url": [
@@ -94,7 +96,6 @@ def test_pasted_input_is_trimmed_and_records_stand_for_their_ids(saas):
     assert saas.acme.payload(first.items[0]).body == '{"order":3}'
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_url_password_is_sent_as_basic_authentication_and_never_shown(saas):
     def with_user(user_info, path):
@@ -144,7 +145,6 @@ def test_concurrent_creates_stop_at_the_quota(saas):
     create()
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_concurrent_updates_and_rotations_lose_nothing(saas):
     endpoint = saas.acme.create(saas.hooks.url("/old"))
@@ -192,7 +192,6 @@ def test_customer_cannot_reverse_an_operators_disable_even_after_its_own(saas):
     assert saas.received() == [delivery_id]
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_unsubscribing_and_removing_cancel_retries(saas):
     saas.hooks.answers["/acme"] = 500

@@ -10,6 +10,8 @@ from tests.support.cli_rig import until
 from redrive import Conflict, DestinationSettings, Event, InvalidInput, NotFound
 from redrive.recovery.resend import Resend
 
+pytestmark = pytest.mark.slow
+
 
 def add(saas, name, tenant="acme", event_types=()):
     settings = DestinationSettings(saas.hooks.url(f"/{tenant}/{name}"), event_types, allow_http=True)
@@ -20,7 +22,6 @@ def targets(saas, publication):
     return {saas.app.operations.show(delivery).destination for delivery in publication.deliveries}
 
 
-@pytest.mark.slow
 def test_event_goes_only_to_the_named_destination_if_it_subscribes(saas):
     crm, billing, _ = add(saas, "crm"), add(saas, "billing", event_types=("invoice.*",)), add(saas, "crm", "zenith")
     endpoint = saas.acme.create(saas.hooks.url("/endpoint")).id
@@ -93,7 +94,6 @@ def test_same_event_id_is_a_duplicate_only_with_the_same_destination(saas):
     assert len(saas.app.operations.search().items) == 3
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_backfill_selects_a_targeted_event_only_for_its_own_destination(saas):
     add(saas, "crm")

@@ -11,6 +11,8 @@ from tests.support.endpoints_rig import CUSTOMER
 from redrive import DestinationSettings, Event, TooMuchWaiting
 from redrive.domain.gates import Gate, GateKind
 
+pytestmark = pytest.mark.slow
+
 WEBHOOKS, ACME = Gate(GateKind.HANDLER, "webhook"), Gate(GateKind.TENANT, "acme")
 ROWS_READ = """
 SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint FROM pg_class
@@ -46,7 +48,6 @@ def test_held_events_use_no_shared_limit(saas, gate, tenant):
     assert_room_for(saas, 0, event_type="order.held")
 
 
-@pytest.mark.slow
 def test_sequence_held_after_a_410_counts_again_and_keeps_its_order_when_enabled(saas):
     gone = add_endpoint(saas, "/gone")
     add_endpoint(saas, "/healthy", "zenith")
@@ -90,7 +91,6 @@ def publish_cost(saas):
         return conn.execute(ROWS_READ).fetchone()[0]
 
 
-@pytest.mark.slow
 def test_publish_does_not_read_the_held_backlog(saas):
     saas.acme.disable(add_endpoint(saas, "/disabled"))
     add_endpoint(saas, "/healthy", event_type="order.paid")

@@ -12,7 +12,7 @@ from redrive.endpoints import redelivery
 from redrive.errors import RateLimited
 from redrive.recovery.preview import Selection
 
-pytestmark = pytest.mark.promise("endpoint-resend")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-resend")]
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 SLOW_RETRIES = {"base": "1h", "floor": "1h", "cap": "2h"}
 
@@ -38,7 +38,6 @@ def due_times(saas, delivery_ids):
     return [(saas.acme.delivery(delivery_id).next_attempt_at - saas.clock()) / 1e6 for delivery_id in delivery_ids]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite-dead")
 @pytest.mark.parametrize("state", ["waiting", "dead", "delivered"])
 def test_each_of_ten_resends_sends_one_request(saas, state):
@@ -56,7 +55,6 @@ def test_each_of_ten_resends_sends_one_request(saas, state):
     assert len(saas.acme.attempts(delivery_id)) == (1 if state == "delivered" else 11)
 
 
-@pytest.mark.slow
 def test_simultaneous_resends_of_a_dead_letter_send_it_once(saas):
     endpoint, (delivery_id,) = dead(saas)
     results = concurrently(
@@ -100,7 +98,6 @@ def test_failed_resend_shows_its_own_response_and_a_history_in_order(saas):
     assert len(saas.app.operations.dead_letters().items) == 1
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_resend_does_not_wait_for_an_open_circuit_breaker(saas):
     _, delivery_ids = fail(saas, 55, policy=SLOW_RETRIES)
@@ -130,7 +127,6 @@ def test_resend_honours_retry_after_until_the_url_changes(saas):
     assert saas.received("/new") == [delivery_id]
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
     endpoint, (paused, discarded) = dead(saas, 2)
@@ -157,7 +153,6 @@ def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
     assert saas.received() == [paused]
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite-halted")
 @pytest.mark.parametrize("stage", ["started", "queued", "halted"])
 def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
@@ -198,7 +193,6 @@ def test_resends_and_recoveries_are_limited_per_tenant(saas):
     assert len(saas.received("/acme")) == 3
 
 
-@pytest.mark.slow
 def test_recover_sends_its_window_oldest_first_at_the_pace(saas):
     endpoint, (too_old,) = dead(saas, recover_pace="1/s")
     saas.clock.advance("1h")
@@ -234,7 +228,6 @@ def test_further_recoveries_continue_at_the_same_pace(saas, monkeypatch):
     assert sorted(saas.received()) == sorted(delivery_ids)
 
 
-@pytest.mark.slow
 @on_sqlite_by_default
 def test_recover_covers_events_that_expired_while_disabled_and_its_own_retries(saas):
     saas.configure(policy=SLOW_RETRIES)

@@ -42,6 +42,7 @@ def statuses(saas, endpoint):
     return [delivery.status for delivery in reversed(saas.acme.deliveries(endpoint).items)]
 
 
+@pytest.mark.slow
 def test_portal_button_sends_the_missed_event_before_newer_ones(saas):
     endpoint, delivery_ids = outage(saas, 3)
     visitor = Visitor(saas.app)

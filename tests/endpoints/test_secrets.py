@@ -109,6 +109,7 @@ def test_no_secret_is_in_a_dump_log_audit_entry_error_or_repr(saas, caplog):
     assert [text for text in planted if text.encode() in output] == []
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_values_that_look_like_references_are_used_as_text(saas):
     headers = {"x-a": "env:HOME", "x-b": "file:/x", "x-c": "stored:secret-1", "x-d": "100%s {body}", "x-e": ""}
@@ -121,6 +122,7 @@ def test_values_that_look_like_references_are_used_as_text(saas):
     assert saas.acme.reveal_secret(endpoint) == "env:HOME"
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_ciphertext_copied_to_another_endpoint_or_header_is_refused(saas):
     source = saas.acme.create(saas.hooks.url("/source"), event_types=["other"])
@@ -218,6 +220,7 @@ def test_rekey_under_a_running_worker_loses_no_concurrent_change(saas, monkeypat
             assert (headers["x-a"], headers["x-b"]) == (endpoint.id, "b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("saas", ["postgres"], indirect=True)
 @pytest.mark.parametrize("operation", ["rekey", "update", "rotate", "remove"])
 def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadlock(saas, operation):
@@ -239,6 +242,7 @@ def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadloc
     assert len(unlocked) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_rekey_keeps_a_secret_that_replaced_the_one_that_it_read(saas, monkeypatch):
     endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "old"})

@@ -130,6 +130,7 @@ def test_base64_key_may_start_with_a_slash():
         assert app.signing.keys.current_id
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_template_in_the_file_cannot_replace_the_applications_template(saas, tmp_path):
     source = f"from redrive import Redrive\napp = Redrive({saas.url!r}, endpoint_template={{'signatures': ['stripe']}})"

@@ -85,6 +85,7 @@ def test_official_library_verifies_a_preset_before_during_and_after_a_rotation(s
             verify(old_secret, *request)
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_github_preset_matches_the_published_test_vector(saas):
     # https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries
@@ -96,6 +97,7 @@ def test_github_preset_matches_the_published_test_vector(saas):
     assert (headers["x-github-event"], headers["x-github-delivery"]) == ("push", event.deliveries[0])
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_any_text_is_a_key_for_a_declared_format_and_the_standard_headers(saas):
     saas.app.configure_webhooks(
@@ -115,6 +117,7 @@ def test_any_text_is_a_key_for_a_declared_format_and_the_standard_headers(saas):
         standardwebhooks.Webhook(secret.encode()).verify(body, headers)
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_declared_format_signs_its_content_and_replaces_headers_of_the_same_name(saas):
     legacy = SignatureFormat(
@@ -136,6 +139,7 @@ def test_declared_format_signs_its_content_and_replaces_headers_of_the_same_name
     assert (headers["user-agent"], headers["a"], "x_signature" in headers) == ("Shop/1", "b", False)
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_ordinary_destination_signs_with_a_secret_from_the_environment(saas, monkeypatch):
     monkeypatch.setenv("HOOK_SECRET", "plain text")
@@ -211,6 +215,7 @@ async def hang(webhook):
     await asyncio.Event().wait()
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_failing_function_sends_nothing_and_logs_its_location_without_its_message(saas, caplog):
     results = [None, {}, "badger", {"X-A": "badger\r\nX-B: b"}, {"X A": "badger"}, {"X-A": b"badger"}, {1: "badger"}]
@@ -323,6 +328,7 @@ def test_overlap_is_promised_only_if_every_format_carries_two_signatures(saas, s
     assert saas.acme.create(saas.hooks.url("/"), signatures=signatures).rotation_overlaps is overlaps
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_function_registered_after_the_endpoints_object_was_created_is_used(saas):
     endpoints = saas.app.endpoints("acme")

@@ -15,6 +15,7 @@ from redrive.errors import QuotaExceeded
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 def test_every_status_is_retried_except_410_which_disables(saas):
     saas.hooks.answers.update({f"/{status}": status for status in (301, 400, 404, 410)})
@@ -26,6 +27,7 @@ def test_every_status_is_retried_except_410_which_disables(saas):
     assert [saas.acme.get(endpoint).disabled_reason for endpoint in endpoints] == [None, None, None, "gone"]
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 def test_invalid_certificate_is_retried(saas, tmp_path):
     certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
@@ -43,6 +45,7 @@ def test_invalid_certificate_is_retried(saas, tmp_path):
     assert (saas.acme.delivery(delivery_id).status, len(server.requests)) == ("succeeded", 1)
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 def test_changed_template_reaches_every_endpoint_but_keeps_own_signatures(saas):
     saas.acme.create(saas.hooks.url("/acme"), headers={"X-Key": "k"})
@@ -61,6 +64,7 @@ def test_changed_template_reaches_every_endpoint_but_keeps_own_signatures(saas):
     assert saas.app.operations.show(saas.publish().deliveries[0]).max_attempts == 2
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 def test_workers_template_prevails_during_a_rolling_deployment(saas):
     new = {"signatures": ["github"], "max_endpoints": 2, "event_types": ["order.paid"]}

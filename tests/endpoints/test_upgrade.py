@@ -28,6 +28,7 @@ DROP TABLE deleted;
 APPLICATION_OBJECTS = "SELECT * FROM sqlite_schema WHERE name IN ('operator_token_copy', 'token_names', 'broken')"
 
 
+@pytest.mark.slow
 def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_objects(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
     with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:

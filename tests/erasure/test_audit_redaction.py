@@ -74,6 +74,7 @@ def test_database_allows_no_other_change(rig):
             rig.app.ledger.transact_sync(lambda tx, now, statements=statements: list(map(tx.run, statements)))
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_entries_of_earlier_releases_are_redacted_or_reported(rig):
     rig.populate("acme", "zenith")

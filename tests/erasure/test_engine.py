@@ -35,6 +35,7 @@ def test_every_table_has_a_rule(rig):
     assert set(rig.dump()) == set(RULES) - only_on_other_database
 
 
+@pytest.mark.slow
 @pytest.mark.promise("erasure-resumes")
 @pytest.mark.full_except("sqlite")
 def test_erasure_can_stop_after_any_transaction(rig):
@@ -55,6 +56,7 @@ def test_erasure_can_stop_after_any_transaction(rig):
     assert [len(rig.rows_with(action)) for action in ("tenant.erasure_started", "tenant.erased")] == [1, 1]
 
 
+@pytest.mark.slow
 def test_concurrent_callers_share_erasures(rig):
     tenants = ["acme", "zenith"] * 2
     rig.populate("acme", "zenith")
@@ -65,6 +67,7 @@ def test_concurrent_callers_share_erasures(rig):
     assert (rig.rows_with("-private"), rig.app.operations.verify().problems) == ([], ())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("erasure-stops-work")
 def test_first_transaction_ends_access_and_pauses_work(rig):
     tokens, tenant = rig.app.tokens, 'a%", "ü'
@@ -94,6 +97,7 @@ def test_first_transaction_ends_access_and_pauses_work(rig):
     assert [token.actor for token in tokens.list()] == ["own"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("erasure-stops-work")
 @pytest.mark.full_except("sqlite")
 def test_worker_finishes_an_erasure_that_waited_for_a_running_attempt(rig):
@@ -114,6 +118,7 @@ def test_worker_finishes_an_erasure_that_waited_for_a_running_attempt(rig):
     assert (rig.eraser.status("acme").state, rig.rows_with("acme-private")) == ("done", [])
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.promise("erasure-stops-work")
 def test_after_delete_jobs_must_run_before_the_erasure_finishes(rig):
@@ -168,6 +173,7 @@ def test_late_celery_report_is_dropped(rig, caplog):
         assert [record.args for record in caplog.records if record.name == "redrive.bridge"] == [("acme",)]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-replay")
 @pytest.mark.parametrize("kind", ["replay", "resend"])
 def test_shared_plan_continues_for_the_other_tenant(rig, kind):
@@ -194,6 +200,7 @@ def test_shared_plan_continues_for_the_other_tenant(rig, kind):
     assert app.operations.verify().problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_counters_of_a_job_that_retention_has_deleted_are_erased(rig):
     rig.app.enqueue("job", key=1, tenant="acme", destination="acme-private")
@@ -205,6 +212,7 @@ def test_counters_of_a_job_that_retention_has_deleted_are_erased(rig):
     assert rig.rows_with("acme-private") == []
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_stack_stays_while_another_tenant_uses_it(rig):
     @rig.app.handler("crash")
@@ -219,6 +227,7 @@ def test_stack_stays_while_another_tenant_uses_it(rig):
         assert len(rig.dump()["error_stack"]) == stacks
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_alert_loses_the_tenants_texts_and_still_resolves(rig):
     app, notices = rig.app, []

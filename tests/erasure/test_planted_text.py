@@ -60,6 +60,7 @@ def erase_and_scan(saas, erased, other):
     return before
 
 
+@pytest.mark.slow
 def test_no_table_keeps_any_text_of_an_erased_tenant(saas, planters, tmp_path, monkeypatch):
     swept = Swept.at(saas.url, tmp_path)
     try:

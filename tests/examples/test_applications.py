@@ -16,6 +16,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.promise("example-applications")
 @pytest.mark.parametrize(("name", "passed"), [("fastapi", "1 passed"), ("django", "Ran 1 test")])
 def test_an_example_applications_tests_pass(name: str, passed: str) -> None:

@@ -98,6 +98,7 @@ def label_values(page: Page, metrics: set[str]) -> dict[str, set[str]]:
     return allowed_values
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-asked-for")
 def test_every_query_uses_exported_metrics_and_labels(page: Page) -> None:
     problems = []
@@ -126,6 +127,7 @@ def test_every_query_uses_exported_metrics_and_labels(page: Page) -> None:
     assert len(queried_metrics) > 15
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-asked-for")
 def test_metrics_docs_list_every_exported_metric_and_its_labels(page: Page) -> None:
     documented = {}

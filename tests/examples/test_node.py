@@ -107,6 +107,7 @@ def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, data
             ]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-node-example")
 def test_node_example_errors_are_actionable(example: Path, database: str) -> None:
     with Redrive(database) as app:

@@ -78,6 +78,7 @@ def documented_client_script() -> str:
     return re.findall(r"^```python\n(.*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("receiver-acts-once", "receiver-examples", "receiver-page")
 @pytest.mark.parametrize("name", sorted(COMMANDS))
 def test_payment_is_booked_once_when_the_response_is_lost(

@@ -50,6 +50,7 @@ def example() -> Path:
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-typescript")
 def test_a_generated_client_passes_its_type_check_and_works(example: Path, tmp_path: Path) -> None:
     shutil.copy(EXAMPLE / "shop.ts", example)

@@ -156,6 +156,7 @@ def test_status_still_fails_against_a_server_without_blockers(world, monkeypatch
     assert run("status", "--fail", *world.options).code == 5
 
 
+@pytest.mark.slow
 def test_one_tenants_hang_is_shared_only_once_another_tenant_waits(world):
     world.publish(1)
     leases = world.hang(10, "hung")
@@ -169,6 +170,7 @@ def test_one_tenants_hang_is_shared_only_once_another_tenant_waits(world):
     assert "incident" not in severities(world).values()
 
 
+@pytest.mark.slow
 def test_command_for_a_stopped_sequence_also_enables_its_destination(world):
     world.publish(3, sequence="a", on_dead="block")
     world.attempt(Outcome(OutcomeKind.PERMANENT, Category.GONE, status=410), 1)
@@ -179,6 +181,7 @@ def test_command_for_a_stopped_sequence_also_enables_its_destination(world):
     assert severities(world) == {}
 
 
+@pytest.mark.slow
 def test_command_for_an_automatically_disabled_destination_keeps_the_order(world):
     world.publish(3, sequence="a")
     world.attempt(Outcome(OutcomeKind.PERMANENT, Category.GONE, status=410), 1)

@@ -174,6 +174,7 @@ def test_every_cause_has_a_case():
     assert CASES.keys() == set(BlockerCode)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("blockers-everywhere")
 @pytest.mark.full_except(*(f"sqlite-{code}" for code in BlockerCode), "postgres-sequence_stopped", "postgres-hanging")
 @pytest.mark.parametrize(

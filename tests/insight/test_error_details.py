@@ -23,6 +23,8 @@ from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 FILE = f"{invoice.__module__.replace('.', '/')}.py"
 LINE = invoice.__code__.co_firstlineno + 1
 BUG = f"{FILE}:{LINE} in invoice"
@@ -57,7 +59,6 @@ def test_console_groups_dead_letters_by_failing_source_line_and_replays_one_grou
     assert {dead_letter.delivery for dead_letter in scenario.app.operations.dead_letters().items} == set(ids[2:])
 
 
-@pytest.mark.slow
 def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scenario: ConsoleRig, api: str) -> None:
     ids = deploy(scenario, ORDERS)
     with Client(api, scenario.token("ada")) as client:
@@ -82,7 +83,6 @@ def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scen
         assert {dead_letter.delivery for dead_letter in operations.dead_letters().items} == set(ids[3:])
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_exception_messages_are_opt_in_redacted_and_hidden_from_other_tenants(scenario: ConsoleRig, api: str) -> None:
     deploy(scenario, ORDERS)
@@ -166,7 +166,6 @@ def test_marking_a_handler_idempotent_affects_only_later_attempts_and_is_reversi
         deploy(scenario, [], idempotent="no")
 
 
-@pytest.mark.slow
 def test_missing_response_and_error_response_are_shown_as_different_duplicate_risks(scenario: ConsoleRig) -> None:
     scenario.destination("crm", policy=Policy(max_attempts=2))
     (lost,) = scenario.publish()
@@ -191,7 +190,6 @@ def test_missing_response_and_error_response_are_shown_as_different_duplicate_ri
     assert "processed twice" not in filtered_preview
 
 
-@pytest.mark.slow
 def test_bulk_retry_preview_warns_about_possible_duplicates(scenario: ConsoleRig, api: str) -> None:
     slow_policy = Policy(max_attempts=3, max_age=24 * HOUR, base=8 * HOUR, cap=8 * HOUR)
     ids = {

@@ -57,6 +57,7 @@ def assert_filters_select_each_group(rig: ConsoleRig) -> None:
         assert (len(waiting), len(dead)) == (group.waiting, group.dead), group
 
 
+@pytest.mark.slow
 @pytest.mark.promise("failures-until-gone")
 def test_group_covers_waiting_and_dead_jobs_until_its_backlog_is_gone(rig: ConsoleRig) -> None:
     started_at = rig.desk.now
@@ -90,6 +91,7 @@ def test_group_covers_waiting_and_dead_jobs_until_its_backlog_is_gone(rig: Conso
         rig.app.failures.get(group.id)
 
 
+@pytest.mark.slow
 def test_transient_failures_snoozes_and_throttling_are_not_failing(rig: ConsoleRig) -> None:
     for _ in range(6):
         work(rig, BUG, 1)
@@ -157,6 +159,7 @@ def test_destination_keeps_its_backlog_and_recover_button_after_one_success(rig:
     assert f"/recover?destination={crm}" in rig.browser().get(f"/destinations/{crm}").text
 
 
+@pytest.mark.slow
 def test_tenant_that_fails_in_several_handlers_is_one_group(rig: ConsoleRig) -> None:
     for handler in HANDLERS:
         work(rig, replace(BUG, location=f"{handler}.py:1 in run"), 2, handler=handler)
@@ -182,6 +185,7 @@ def test_outage_of_all_tenants_is_grouped_by_handler(rig: ConsoleRig) -> None:
     assert states(rig) == dict.fromkeys(HANDLERS, "failing")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "reason"),
     [({"concurrency": 2}, "concurrency"), ({"rate": "1/h"}, "rate"), ({}, "paused"), ({"rate": "1/s"}, None)],
@@ -273,6 +277,7 @@ def test_restricted_user_sees_only_their_tenant_and_event_types(rig: ConsoleRig)
     assert [(group.name, group.waiting, group.dead) for group in groups(rig, actor=orders)] == [("crm", 0, 2)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("failures-admit-incomplete")
 def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch

@@ -195,6 +195,7 @@ def test_lost_attempt_is_counted_by_the_worker_that_recovers_its_lease(harness: 
     assert page("redrive_attempt_duration_seconds_count") == 0, "nobody knows how long it took"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-decisions")
 def test_enqueues_are_counted_as_created_duplicate_conflict_or_rejected(fresh_harness: LedgerHarness) -> None:
     harness = fresh_harness
@@ -217,6 +218,7 @@ def test_enqueues_are_counted_as_created_duplicate_conflict_or_rejected(fresh_ha
 # --- gauges
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-live")
 def test_gauges_separate_waiting_from_running_and_oldest_age_covers_only_due_jobs(harness: LedgerHarness) -> None:
     page = scrape(harness)
@@ -241,6 +243,7 @@ def test_gauges_separate_waiting_from_running_and_oldest_age_covers_only_due_job
     assert (page("redrive_workers"), page("redrive_worker_slots")) == (1, 10)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-live")
 def test_dead_letter_gauge_counts_only_unresolved_dead_letters(harness: LedgerHarness) -> None:
     for tenant in ("z", "a"):
@@ -283,6 +286,7 @@ def test_dead_letter_counter_survives_discard_and_purge(fresh_harness: LedgerHar
     assert scrape(harness)("redrive_dead_letters_total") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-cheap")
 def test_large_backlog_gauge_is_capped_on_sqlite_and_estimated_on_postgres(
     fresh_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
@@ -327,6 +331,7 @@ def test_scheduler_last_tick_metric_stops_advancing_while_a_scheduled_run_is_ove
     assert scrape(harness)(name) == harness.now / 1e6, "its application has worked without it since"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-cheap")
 @pytest.mark.full_except("sqlite")
 def test_scrape_runs_a_constant_number_of_statements(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -63,6 +63,7 @@ def test_metrics_are_served_until_sigterm(used_ledger_dir: Path) -> None:
     assert wait_for_exit(server).code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("metrics-served")
 def test_exporter_returns_503_when_the_ledger_is_unavailable(used_ledger_dir: Path) -> None:
     from redrive.errors import LedgerUnavailable

@@ -43,6 +43,7 @@ def get_situation(harness: LedgerHarness, tenant: str | None = None) -> SystemSu
     return Overview(harness.ledger).system_summary(3 * HOUR, tenant=tenant)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-says-why")
 @pytest.mark.full_except("sqlite")
 def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHarness) -> None:
@@ -149,6 +150,7 @@ def test_overview_shows_a_destinations_errors_even_behind_a_large_backlog(harnes
     assert (worst.does, worst.answers.status, worst.waits > 50) == (HealthLevel.FAILS, 503, True)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-tenants")
 @pytest.mark.full_except("sqlite")
 def test_tenant_backlog_count_is_independent_of_other_tenants(

@@ -58,6 +58,7 @@ def history(rig: ConsoleRig, key: str, outcomes: list[Outcome]) -> str:
     return next(view.id for view in rig.app.operations.search().items if view.key == key)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("handler", "outer"), [(charge, []), (charge_async, ["charge_async"])])
 @pytest.mark.promise("stack-frames")
 def test_every_interface_shows_the_frames_and_none_stores_values(
@@ -95,6 +96,7 @@ def test_an_async_timeout_shows_where_the_handler_waited_and_a_snooze_has_no_sta
     assert (timed_out.error, timed_out.location, snoozed.stack) == (None, None, ())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("stack-retention")
 def test_retention_deletes_a_stack_only_after_its_last_attempt(scenario: ConsoleRig) -> None:
     desk, rules = scenario.desk, RetentionRules(delivered=HOUR)

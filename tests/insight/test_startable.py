@@ -40,6 +40,7 @@ def due_and_startable(harness: LedgerHarness) -> tuple[Count, Count]:
     return view.due, view.startable
 
 
+@pytest.mark.slow
 def test_concurrency_limit_caps_the_count_of_deliveries_that_can_start(harness: LedgerHarness) -> None:
     enqueue(harness, 30)
     assert due_and_startable(harness) == (Count(30), Count(30))

@@ -47,6 +47,7 @@ def test_status_reports_a_destination_as_failing_until_a_delivery_succeeds(
     assert not ok("status").out.startswith("failing")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("status-due")
 def test_status_shows_how_many_due_deliveries_can_start_under_the_limits(scenario: ConsoleRig) -> None:
     for _ in range(5):

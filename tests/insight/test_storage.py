@@ -101,6 +101,7 @@ def unvacuumed_location(request: pytest.FixtureRequest, tmp_path: Path) -> Itera
             yield server.url(notify="off")
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_estimated_growth_is_close_to_the_measured_growth(unvacuumed_location: Path | str) -> None:
     with opened(unvacuumed_location) as harness:

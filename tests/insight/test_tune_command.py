@@ -137,6 +137,7 @@ def test_retry_tuning_counts_one_long_outage_as_a_single_incident(deployment):
     assert (finding["verdict"], finding["incidents"], finding["failures"]["recovered"]) == ("too_thin", 1, 32)
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.promise("tune-admits-uncertainty")
 def test_no_retry_policy_is_recommended_when_max_attempts_is_too_low_to_show_if_more_retries_help(deployment):
@@ -145,6 +146,7 @@ def test_no_retry_policy_is_recommended_when_max_attempts_is_too_low_to_show_if_
     assert (finding["verdict"], finding["recommendation"]) == ("cut_off", None)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tune-only-advises")
 def test_command_suggested_by_retry_tuning_applies_the_recommended_policy(deployment, monkeypatch):
     flaky_destination(deployment, hopeless=2)
@@ -227,6 +229,7 @@ def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_
     assert (finding["by_attempt"][0]["cumulative"], finding["caveats"][0]["code"]) == (1, "retention")
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.promise("tune-scenario-is-anonymous")
 def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(deployment, tmp_path):
@@ -258,6 +261,7 @@ def test_retry_tuning_ignores_test_deliveries(deployment):
     assert run_tune(deployment, "--save-scenario", "crm.toml")["destination"] == "crm"
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_doctor_does_not_suggest_fewer_attempts_than_the_destination_now_allows(deployment):
     deployment.destination("crm", policy=replace(QUICK, max_attempts=3))
@@ -269,6 +273,7 @@ def test_doctor_does_not_suggest_fewer_attempts_than_the_destination_now_allows(
     assert "--max-attempts" not in run(*doctor).out
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_error_names_the_invalid_option(deployment):
     assert ok(*arguments(deployment, "-o", "json")).json == {"items": []}
@@ -300,6 +305,7 @@ def test_console_plots_retry_success_by_attempt_from_a_bounded_sample_of_deliver
     assert "7 incidents" in browser.get(path).text
 
 
+@pytest.mark.slow
 def test_console_retry_chart_for_a_shared_destination_covers_only_the_selected_tenant(deployment):
     for tenant, outcomes in {"acme": [BUSY, OK], "globex": [OK]}.items():
         deployment.desk.enqueue("k", tenant=tenant, destination="mail")

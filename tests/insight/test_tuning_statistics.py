@@ -70,6 +70,7 @@ def test_retry_success_rate_excludes_pending_deliveries_but_counts_permanent_fai
     assert [(row.rate, row.cumulative) for row in recovery.by_attempt()] == [(0.25, 0.25), (1, 0.75)]
 
 
+@pytest.mark.slow
 def test_confidence_interval_of_the_retry_success_rate_covers_the_true_rate_despite_unfinished_jobs():
     rng, builder = random.Random(1), HistoryBuilder()
     for _ in range(2000):
@@ -81,6 +82,7 @@ def test_confidence_interval_of_the_retry_success_rate_covers_the_true_rate_desp
     assert advise(builder.recovery, 0.9, survive_us=0).recommendation.attempts_interval == (5, 5)
 
 
+@pytest.mark.slow
 def test_a_large_outage_counts_in_full_for_the_cost_and_once_for_the_confidence():
     builder = HistoryBuilder(["-+"] * 199 + ["-" * 10] * 100)
     builder.incident("------+", size=1000)

@@ -304,6 +304,7 @@ def test_running_delivery_shows_its_worker_and_lease_until_it_is_lost(harness: L
     assert why(harness, delivery).code == "lost"
 
 
+@pytest.mark.slow
 def test_finished_delivery_shows_how_it_ended(harness: LedgerHarness) -> None:
     refused, delivered, cancelled = enqueue_one(harness, "a"), enqueue_one(harness, "b"), enqueue_one(harness, "c")
     harness.attempt(REFUSED)
@@ -697,6 +698,7 @@ def test_backlog_completion_estimate_includes_retries_and_new_arrivals(harness: 
     assert not current_load.over
 
 
+@pytest.mark.slow
 @pytest.mark.promise("overload-is-said")
 def test_sustained_overload_is_reported_with_remedies(harness: LedgerHarness) -> None:
     simulate_arrivals(harness, 5, 12)
@@ -718,6 +720,7 @@ def test_sustained_overload_is_reported_with_remedies(harness: LedgerHarness) ->
     assert harness.ledger.read_sync(lambda tx: status.status(tx, harness.now)).overloads == (), "nothing arrived lately"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("overload-is-said")
 def test_arrivals_above_a_destinations_rate_limit_are_reported_as_overload_despite_idle_workers(
     harness: LedgerHarness,
@@ -738,6 +741,7 @@ def test_arrivals_above_a_destinations_rate_limit_are_reported_as_overload_despi
     assert "overload" not in codes(why(harness, "zeta"))
 
 
+@pytest.mark.slow
 def test_webhook_load_is_measured_against_webhook_concurrency_and_advice_omits_the_job_slots_option(
     harness: LedgerHarness,
 ) -> None:
@@ -751,6 +755,7 @@ def test_webhook_load_is_measured_against_webhook_concurrency_and_advice_omits_t
     assert load(harness, Gate(GateKind.DESTINATION, "dst_1")).slots == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("overload-is-said")
 def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHarness) -> None:
     register_destination(harness, "orders", "dst_1", "acme")
@@ -769,6 +774,7 @@ def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHar
     assert "dst_" not in overload_text()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("overload-is-said")
 def test_no_overall_backlog_completion_estimate_is_given_while_one_tenant_is_rate_limited(
     harness: LedgerHarness,
@@ -784,6 +790,7 @@ def test_no_overall_backlog_completion_estimate_is_given_while_one_tenant_is_rat
     assert why(harness, "zeta").goes_on
 
 
+@pytest.mark.slow
 @pytest.mark.promise("overload-is-said")
 def test_backlog_completion_estimate_is_given_only_where_throughput_was_measured(harness: LedgerHarness) -> None:
     simulate_arrivals(harness, 1, 2)
@@ -802,6 +809,7 @@ def test_backlog_completion_estimate_is_given_only_where_throughput_was_measured
     assert not why(harness, handler="job").goes_on, "the tenant's limit says nothing of all the handler's work"
 
 
+@pytest.mark.slow
 def test_high_arrival_rates_are_measured_over_a_shorter_window(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -374,6 +374,7 @@ def test_depth_is_not_counted_when_no_limit_is_set(harness: LedgerHarness, monke
 # --- many callers at once, on PostgreSQL ----------------------------------------------------------------
 
 
+@pytest.mark.slow
 @only_postgres
 def test_of_enqueues_batched_together_only_those_over_the_depth_limit_are_rejected(harness: LedgerHarness) -> None:
     from redrive.ledger.postgres import accept
@@ -439,6 +440,7 @@ def test_sql_calls_from_release_0_2_0_still_enqueue_and_store_the_tenant_hash(ha
     assert harness.ask("SELECT count(*) FROM @delivery_state WHERE share = ?", share) == [(4,)]
 
 
+@pytest.mark.slow
 @only_postgres
 def test_concurrent_producers_overshoot_by_at_most_their_in_flight_calls(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 20)

@@ -36,6 +36,8 @@ from redrive.errors import TooMuchWaiting
 from redrive.ledger.limits import gates
 from redrive.webhooks.settings import DestinationSettings
 
+pytestmark = pytest.mark.slow
+
 
 def set_max_waiting(app: Redrive, gate: Gate, max_waiting: int, when_full: WhenFull = WhenFull.REFUSE) -> None:
     limit = Limit(max_waiting=max_waiting, when_full=when_full)

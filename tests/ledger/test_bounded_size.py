@@ -150,6 +150,7 @@ def test_purge_deletes_old_worker_rows_that_are_no_longer_referenced(harness: Le
     assert verify(harness.ledger).problems == ()
 
 
+@pytest.mark.slow
 def test_old_replay_is_deleted_after_its_last_delivery(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b", "c")
     plan = start_replay(harness)

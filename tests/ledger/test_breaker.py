@@ -558,6 +558,7 @@ def test_429_reported_after_the_lease_was_lost_does_not_throttle_the_destination
     assert blocked_gates(queue) == []
 
 
+@pytest.mark.slow
 def test_throttled_delivery_uses_no_attempt_and_gets_one_history_entry(queue: QueueHarness) -> None:
     """Over and over: the attempt is not charged, our own fault is not counted, and the story stays short."""
     (seq,) = queue.add(1, destination="d")

@@ -13,6 +13,8 @@ from redrive.ledger.sqlite import fair
 from redrive.ledger.sqlite.statements import parse_numbered_sql, sql
 from redrive.ledger.statements import load_statements
 
+pytestmark = pytest.mark.slow
+
 
 def ledger_with_job(url: str) -> str:
     with closing(Redrive(url, environment="test")) as app:

@@ -130,6 +130,7 @@ def test_cancelled_batch_releases_its_members_keys(shop: Shop) -> None:
     assert shop.ran == ["follower", "complete"]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_scheduled_runs_have_their_tasks_pool_and_their_middlewares_options(shop: Shop) -> None:
     app = shop.app
@@ -149,6 +150,7 @@ def test_scheduled_runs_have_their_tasks_pool_and_their_middlewares_options(shop
     assert [(view.priority, view.disposition) for view in map(app.operations.show, runs)] == [(1, "delivered")] * 2
 
 
+@pytest.mark.slow
 def test_new_lock_replaces_a_pending_job_that_has_the_same_payload(shop: Shop) -> None:
     app = shop.app
     app.enqueue_many([spec(1, if_pending="keep", lock=None, sequence=None, on_dead="continue")])
@@ -197,6 +199,7 @@ def test_queue_depth_limit_counts_blocked_jobs_in_a_pool(shop: Shop) -> None:
             shop.app.enqueue_many([spec(3, **options)])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tenant-scope")
 @pytest.mark.full_except("sqlite")
 def test_keys_of_another_tenant_neither_block_a_job_nor_appear_in_its_explanation(shop: Shop, client: Client) -> None:
@@ -221,6 +224,7 @@ def fill_every_table(shop: Shop) -> None:
     assert all(shop.count_rows().values())
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_retention_empties_every_table(shop: Shop) -> None:
     fill_every_table(shop)
@@ -250,6 +254,7 @@ def test_copied_ledger_has_every_table_and_continues(tmp_path: Path, database: s
             assert app.operations.verify().problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_offline_checker_allows_for_the_time_spent_blocked(shop: Shop) -> None:
     first = shop.app.enqueue("job", 1, key=1, sequence=1, delay="2h")

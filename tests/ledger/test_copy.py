@@ -24,7 +24,7 @@ from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.webhooks.settings import DestinationSettings
 
-pytestmark = pytest.mark.promise("ledger-copy")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("ledger-copy")]
 AWKWARD_TEXT = "tab\t, newline\n, NUL\0, \\N and ü"
 
 
@@ -57,7 +57,6 @@ def assert_writable(app: Redrive) -> None:
     assert app.enqueue("bill", {}, key=secrets.token_hex()).created
 
 
-@pytest.mark.slow
 def test_non_superuser_database_role_can_copy_a_sqlite_ledger_and_the_copy_is_usable(
     source_app: Redrive, database: str
 ) -> None:
@@ -92,7 +91,6 @@ def test_non_superuser_database_role_can_copy_a_sqlite_ledger_and_the_copy_is_us
         assert new.audit.verify(source_app.audit.verify().checkpoint).ok
 
 
-@pytest.mark.slow
 def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: str) -> None:
     url, age_us = f"sqlite:///{tmp_path}/shop.db", 400 * 86_400_000_000
     with application(url, clock=lambda: time.time_ns() // 1000 - age_us) as app:
@@ -111,7 +109,6 @@ def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: s
     assert execute(database, "SELECT seq FROM redrive.delivery") == [(2,)]
 
 
-@pytest.mark.slow
 def test_writes_during_and_after_the_copy_are_rejected(source_app: Redrive, database: str) -> None:
     writes, reports = [], []
 
@@ -159,7 +156,6 @@ kill_at("committed")
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("moment", ["copying", "between_commits", "committed"])
 @pytest.mark.full_except("between_commits")
 def test_a_killed_copy_completes_when_run_again(source_app: Redrive, database: str, moment: str) -> None:
@@ -185,7 +181,6 @@ def test_a_running_worker_prevents_the_copy(source_app: Redrive, database: str) 
     assert execute(database, "SELECT to_regnamespace('redrive')") == [(None,)]
 
 
-@pytest.mark.slow
 def test_second_ledger_copy_requires_a_source_made_writable_again_and_an_empty_target(
     source_app: Redrive, database: str
 ) -> None:

@@ -149,6 +149,7 @@ def test_jobs_that_raised_are_not_replayed_until_an_operator_confirms_checking_f
     assert verify(harness.ledger).ok
 
 
+@pytest.mark.slow
 @pytest.mark.promise("effect-judged", "replay-leaves-out")
 def test_replay_after_http_500_checks_for_side_effects_first(harness: LedgerHarness) -> None:
     """Retries go by what the receiver wanted; a redrive goes by what it may have done before."""
@@ -176,6 +177,7 @@ def test_requeue_clears_the_last_error_but_keeps_the_possible_side_effect_flag(h
     assert harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq)).effect == "in_doubt"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-dead-letter-told")
 def test_dead_letters_are_logged_after_commit_up_to_a_limit_per_minute(
     harness: LedgerHarness, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch

@@ -73,6 +73,7 @@ def states(app: Redrive, deliveries: list[str]) -> Counter[str]:
     return Counter(app.operations.show(delivery).disposition for delivery in deliveries)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("failover-runs-new-work", "postgres-finds-primary")
 @pytest.mark.parametrize("registration", ["kept", "lost"])
 @pytest.mark.parametrize("kind", ["asynchronous", "synchronous", "postgres_restore", "sqlite"])

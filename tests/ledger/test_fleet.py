@@ -52,6 +52,7 @@ from redrive.worker.settings import WorkerSettings
 # --- the register ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-registry")
 @pytest.mark.full_except("postgres")
 def test_worker_list_shows_each_workers_handlers_and_leases(url: str) -> None:
@@ -129,6 +130,7 @@ def fill_backlog(url: str, app: Redrive) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("status-due")
 def test_cost_of_counting_due_deliveries_does_not_grow_with_the_backlog(url: str) -> None:
     """By the work the database does, not by a clock: it must not grow with what waits."""
@@ -184,6 +186,7 @@ def envelope_counts(app: Redrive) -> dict[tuple[str, int, str | None], tuple[int
     }
 
 
+@pytest.mark.slow
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
 def test_payload_version_list_shows_when_an_old_decoder_can_be_removed(url: str) -> None:
@@ -259,6 +262,7 @@ def test_payload_version_list_includes_every_handler_when_backlog_counts_are_cap
 # --- versions -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-unknown-left")
 @pytest.mark.full_except("sqlite")
 def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> None:
@@ -364,6 +368,7 @@ def poll_clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     return clock
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(
     database: str, poll_clock: SimpleNamespace
@@ -384,6 +389,7 @@ def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 def test_idle_workers_stagger_their_polls(database: str, poll_clock: SimpleNamespace) -> None:
     def polls_ms(ledger: PostgresLedger) -> list[int]:

@@ -55,6 +55,7 @@ def start_first(harness, app, handlers=("job", "job")):
     return lease
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["success", "result", "failure"])
 @pytest.mark.parametrize("options", ["sequence", "lock", "lock+sequence"])
 @pytest.mark.full_except("sequence-success", "lock-result")

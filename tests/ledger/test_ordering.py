@@ -77,6 +77,7 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
         assert instance.is_damaged or app.operations.verify().problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("lock-exclusive")
 def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: Rig) -> None:
     rig.enqueue("a", lock=7)
@@ -91,6 +92,7 @@ def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: 
     assert rig.drain() == ["a"]
 
 
+@pytest.mark.slow
 def test_delayed_held_or_paused_job_does_not_keep_a_lock(rig: Rig) -> None:
     pausing = rig.app.operations.pausing
     rig.enqueue("delayed", lock=1, delay="10m")
@@ -111,6 +113,7 @@ def test_delayed_held_or_paused_job_does_not_keep_a_lock(rig: Rig) -> None:
     assert sorted(rig.drain()) == ["delayed", "held", "paused1", "paused2"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sequence-order")
 def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
     first = rig.enqueue("a1", sequence="a")
@@ -131,6 +134,7 @@ def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
     assert rig.drain() == ["a1", "a2"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sequence-dead-letters")
 @pytest.mark.parametrize("resolution", ["replay", "discard", "correct"])
 @pytest.mark.full_except("sqlite-replay", "sqlite-correct", "postgres-discard")
@@ -153,6 +157,7 @@ def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resol
     assert rig.app.operations.show(follower).deadline_at == attempt.started_at + HOUR
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sequence-dead-letters")
 def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig) -> None:
     dead = [rig.enqueue(name, sequence=1) for name in "abc"]
@@ -170,6 +175,7 @@ def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig
     assert order + rig.drain() == ["a", "b", "c", "d"]
 
 
+@pytest.mark.slow
 def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> None:
     held, cancelled, *_ = [rig.enqueue(name, sequence=1) for name in "abcd"]
     rig.app.operations.pausing.hold(held, reason="check")
@@ -190,6 +196,7 @@ def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> Non
     assert counts == [1, 0, 0]
 
 
+@pytest.mark.slow
 def test_merged_jobs_keep_the_order_of_the_call_and_their_age(rig: Rig) -> None:
     dead = rig.enqueue("dead", sequence=1, on_dead="block")
     rig.run(REFUSED)
@@ -228,6 +235,7 @@ def test_verify_reports_a_stuck_key_an_overlap_and_a_reordering(rig: Rig) -> Non
     rig.is_damaged = True
 
 
+@pytest.mark.slow
 def test_verify_reports_a_job_that_overtook_a_replay_but_not_one_that_preceded_it(rig: Rig) -> None:
     dead = [rig.enqueue(name, sequence=1) for name in "ab"]
     assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"]]

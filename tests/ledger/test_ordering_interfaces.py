@@ -26,6 +26,8 @@ from redrive.errors import InvalidInput
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:

@@ -15,6 +15,8 @@ from redrive.doctor.loops import ANY_PAYLOAD, JobLink, find_loops
 from redrive.doctor.rules import Rule
 from redrive.ledger.queries import timeline
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=LEDGERS)
 def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:

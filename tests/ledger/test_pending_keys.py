@@ -164,6 +164,7 @@ def test_enqueue_creates_a_new_job_if_the_pending_job_with_the_same_key_is_about
     assert app.enqueue("job", key=1, if_pending="keep").created
 
 
+@pytest.mark.slow
 def test_conflicting_payload_with_if_pending_keep_rejects_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
     batch = [JobSpec("job", 1, key, if_pending="keep") for key in (1, 2, 1)] + [JobSpec("job", 1, 1)]
     assert [job.created for job in app.enqueue_many(batch)] == [True, True, False, True]
@@ -191,6 +192,7 @@ def test_job_that_replaces_a_pending_job_put_on_hold_by_an_operator_is_also_on_h
     assert harness.attempt(OK).payload == b"2"
 
 
+@pytest.mark.slow
 def test_purge_keeps_a_pending_job_deduplication_key_until_the_newest_job_with_that_key_is_purged(
     app: Redrive, harness: LedgerHarness
 ) -> None:
@@ -205,6 +207,7 @@ def test_purge_keeps_a_pending_job_deduplication_key_until_the_newest_job_with_t
     assert app.enqueue("job", 2, key=1, if_pending="replace").created
 
 
+@pytest.mark.slow
 def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerHarness) -> None:
     def produce(number: int) -> None:
         app.enqueue_many(JobSpec("job", number % 2, 1 + (number + key) % 3, debounce=1) for key in range(3))
@@ -214,6 +217,7 @@ def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerH
     assert len(waiting_jobs(harness)) == 3
 
 
+@pytest.mark.slow
 def test_doctor_does_not_report_a_loop_when_a_key_is_enqueued_again_after_each_job_finishes(
     app: Redrive, harness: LedgerHarness
 ) -> None:

@@ -81,6 +81,7 @@ def test_update_to_a_pending_job_commits_or_rolls_back_with_the_sqlite_transacti
             assert pending_payloads(app) == [payload]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pending-key-reruns")
 def test_pending_job_does_not_start_until_a_transaction_that_enqueued_its_duplicate_commits(url: str) -> None:
     async def run_until_delivered(delivery_id: str) -> None:
@@ -97,6 +98,7 @@ def test_pending_job_does_not_start_until_a_transaction_that_enqueued_its_duplic
         assert pending_payloads(app) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("meanwhile", ["created", "finished"])
 def test_enqueue_under_repeatable_read_raises_busy_if_the_pending_job_changed_after_the_snapshot(
     url: str, meanwhile: str
@@ -155,6 +157,7 @@ def test_api_client_supports_if_pending_and_debounce_and_returns_the_duplicates_
             assert (duplicate.created, duplicate.state) == (False, "waiting")
 
 
+@pytest.mark.slow
 def test_a_debounced_task_runs_once_with_the_newest_arguments() -> None:
     app, saved = Redrive(), []
 

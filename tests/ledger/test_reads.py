@@ -166,6 +166,7 @@ def walk(value: Any) -> Iterator[Any]:
         yield value
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_query_results_serialize_to_json_with_iso_times_safe_integers_and_no_payload(harness: LedgerHarness) -> None:
     churn = Churn(harness, 3)
@@ -546,6 +547,7 @@ def test_search_and_lookup_by_id_return_the_same_delivery_fields(with_deliveries
         assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.load_delivery(tx, s)) == item
 
 
+@pytest.mark.slow
 def test_search_for_unfinished_deliveries_gives_the_same_results_on_a_large_backlog(
     with_deliveries: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -800,6 +802,7 @@ def test_dead_letter_count_matches_the_list_for_any_time_range(harness: LedgerHa
         )
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_dead_letter_search_with_a_scan_limit_pages_to_the_same_results(shared_dead_letters: LedgerHarness) -> None:
     for filters, count in [({}, 6), ({"tenant": "t1"}, 4), ({"ambiguous": True}, 1), ({"event_type": "order.sent"}, 1)]:
@@ -823,6 +826,7 @@ def test_dead_letter_search_with_a_scan_limit_pages_to_the_same_results(shared_d
     ).more
 
 
+@pytest.mark.slow
 def test_delivery_search_with_a_scan_limit_pages_to_the_same_results(shared_deliveries: LedgerHarness) -> None:
     waiting = {"dispositions": [Disposition.WAITING, Disposition.LEASED], "error": "-"}
     for filters in ({}, {"tenant": "t2"}, {"destination": "other"}, {"dispositions": [Disposition.CANCELLED]}, waiting):
@@ -933,6 +937,7 @@ def test_open_dead_letters_are_found_by_their_indexes(
 # --- status ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_status_of_a_new_ledger_is_all_zero(harness: LedgerHarness) -> None:
     status_view = get_status(harness)
     (version,) = harness.ask("SELECT max(version) FROM @schema_migration")[0]
@@ -995,6 +1000,7 @@ def test_oldest_due_age_ignores_jobs_that_are_not_yet_due(harness: LedgerHarness
     assert (str(status_view.due), status_view.oldest_due_us) == ("1", 3 * SECOND)
 
 
+@pytest.mark.slow
 def test_status_lists_waiting_jobs_that_no_live_worker_can_run(harness: LedgerHarness) -> None:
     harness.enqueue("a", envelope_version=2, delay_us=HOUR)
     harness.enqueue("b", envelope_version=2)

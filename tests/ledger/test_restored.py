@@ -195,6 +195,7 @@ def test_pre_restore_worker_cannot_act_as_a_new_worker_with_the_same_id(ledger: 
         assert (contents(app), rows(app, "SELECT * FROM @worker")) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-registers-again")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres_restore"])
 @pytest.mark.full_except("sqlite")
@@ -253,6 +254,7 @@ def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: R
         assert rows(app, stored) == [(11,), (12,), (13,), (14,)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("failover-runs-new-work")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres_restore"])
 @pytest.mark.full_except("sqlite")
@@ -282,6 +284,7 @@ def test_worker_drops_its_cached_destination_after_a_database_restore(
         assert [received.path for received in receiver.got] == ["/lost", "/new"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sqlite-file-replaced")
 def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -> None:
     make_app(tmp_path, name="backup.db").close()

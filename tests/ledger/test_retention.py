@@ -168,6 +168,7 @@ def test_live_deliveries_and_open_dead_letters_are_never_purged(ledger_harness: 
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-by-disposition")
 def test_replayed_delivery_is_purged_with_all_its_history_after_its_last_activity(
     ledger_harness: LedgerHarness,
@@ -319,6 +320,7 @@ def test_events_without_deliveries_are_kept_for_at_least_a_day(ledger_harness: L
     assert not purge(ledger_harness.ledger, rules).anything
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-events")
 def test_purge_does_not_skip_events_whose_ids_and_timestamps_are_out_of_order(database: str) -> None:
     """Of two that are published at once, the one with the lower number may have the later time."""
@@ -361,6 +363,7 @@ def test_rows_dated_in_the_future_do_not_block_purging_others(
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-tombstone-horizon")
 def test_event_id_is_remembered_as_long_as_the_idempotency_keys_of_its_deliveries(
     ledger_harness: LedgerHarness,
@@ -385,6 +388,7 @@ def test_event_id_is_remembered_as_long_as_the_idempotency_keys_of_its_deliverie
 # --- how it goes on
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 def test_purge_runs_in_chunks_up_to_its_limit_and_audits_each_run(ledger_harness: LedgerHarness) -> None:
     for n in range(11):
@@ -512,6 +516,7 @@ def test_purge_scans_only_id_ranges_that_contain_expired_rows(
     ) == [(0,)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.parametrize("where", ["between", "within"])
 @pytest.mark.full_except("sqlite-between")
@@ -560,6 +565,7 @@ page.purge(ledger, rules, chunk=4, between=lambda took: True if {where == "withi
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.full_except("sqlite")
 def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarness) -> None:
@@ -598,6 +604,7 @@ def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarne
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.full_except("sqlite")
 def test_purge_concurrent_with_workers_and_producers_loses_no_work(
@@ -658,6 +665,7 @@ def test_purge_concurrent_with_workers_and_producers_loses_no_work(
     assert ledger_harness.ask("SELECT count(*) FROM @delivery") == [(0,)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 def test_locked_row_is_skipped_and_purged_by_the_next_run(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     request.param = "postgres"
@@ -683,6 +691,7 @@ def test_locked_row_is_skipped_and_purged_by_the_next_run(request: pytest.Fixtur
         assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-events")
 def test_second_of_two_concurrent_purges_deletes_the_event_payload(
     request: pytest.FixtureRequest, tmp_path: Path
@@ -804,6 +813,7 @@ def test_verify_detects_changes_that_retention_would_not_make(
     assert {problem.rule for problem in problems} == {rule}, problems
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
     path, url = tmp_path / "ledger.db", f"sqlite:///{tmp_path / 'ledger.db'}"
@@ -927,6 +937,7 @@ def test_scheduled_purge_of_old_deliveries_appears_in_the_same_reports_as_applic
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("sqlite")
 def test_scheduled_purge_job_waits_for_a_worker_that_has_retention_rules_configured(
@@ -957,6 +968,7 @@ def test_scheduled_purge_job_waits_for_a_worker_that_has_retention_rules_configu
         assert len(tombstones(ledger_harness)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 def test_worker_shutdown_stops_a_purge_between_two_transactions(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch

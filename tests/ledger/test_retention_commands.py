@@ -17,6 +17,8 @@ from redrive import Redrive
 from redrive.domain.units import DAY
 from redrive.ledger.sqlite.clock import wall_us
 
+pytestmark = pytest.mark.slow
+
 TABLE = '[retention]\ndelivered = "90d"\nno_op = "2d"\nidentity = "100d"\n'
 
 
@@ -107,7 +109,6 @@ def test_purge_deletes_nothing_without_retention_rules(ledger: str, tmp_path: Pa
     assert (status["purged"], status["oldest_at"] is None) == (0, False)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("retention-by-disposition")
 def test_retention_settings_override_the_application_rules(ledger: str, tmp_path: Path) -> None:
     name = f"shop_{ledger.partition(':')[0]}"  # a module is imported once in a process

@@ -94,6 +94,7 @@ def recorded(app: Redrive) -> set[str]:
     return set(app.ledger.transact_sync(rollback.read_limit).features)
 
 
+@pytest.mark.slow
 def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redrive) -> None:
     register(app, "0.4.0")
     register(app, "0.3.0", seen_ago_s=600)
@@ -166,6 +167,7 @@ def test_backfill_finds_unfinished_work_behind_any_number_of_newer_deliveries(ap
     assert recorded(app) == {"type_tags", "pools"}
 
 
+@pytest.mark.slow
 def test_refused_or_rolled_back_use_in_an_application_transaction_leaves_nothing(app: Redrive) -> None:
     register(app, "0.4.0")
     path = opening.path(app.url)
@@ -181,6 +183,7 @@ def test_refused_or_rolled_back_use_in_an_application_transaction_leaves_nothing
     assert app.enqueue("job", key=2).created
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_concurrent_first_uses_neither_wait_nor_fail(app: Redrive) -> None:
     app.enqueue("job", key="stores the policy")

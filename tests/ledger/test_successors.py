@@ -93,6 +93,7 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
         assert app.operations.verify().problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-current", "postgres-released")
 @pytest.mark.parametrize("stored_by", ["current", "released"])
 def test_each_batch_gets_its_own_callback_whatever_the_callbacks_key(rig: Rig, stored_by: str) -> None:
@@ -117,6 +118,7 @@ def test_identical_callbacks_of_one_batch_are_one_job_that_no_other_enqueue_repl
     assert rig.app.enqueue_many([replace(callback, payload="other")])[0].replaced is None
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> None:
     callback = spec("report", "report", payload="bad", policy=replace(POLICY, max_age=9 * DAY))
@@ -129,6 +131,7 @@ def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> 
     assert (rig.reports, batch.status().callbacks[0].delivery) == ([[1]], corrected)
 
 
+@pytest.mark.slow
 def test_corrected_member_takes_its_place_in_every_batch(rig: Rig) -> None:
     members = [spec(1, payload="bad", priority=0, lock="account"), spec(2, payload=2)]
     batches = [rig.app.batch(members, on_success=spec(key, "report")) for key in "ab"]
@@ -158,6 +161,7 @@ def test_replaced_member_keeps_its_place_in_every_batch(rig: Rig) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_cancelling_batches_spares_the_jobs_that_other_calls_requested(rig: Rig) -> None:
     def specs(name: str, modes: dict[str, Any], priority: int) -> list[Any]:
         """Return a job for each mode. A new priority replaces the pending job, if the mode allows that."""
@@ -181,6 +185,7 @@ def test_replacement_without_keys_inherits_them_and_joins_the_end_of_the_sequenc
     assert (view.lock, view.sequence) == ("account", "order")
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-handler", "postgres-destination")
 @pytest.mark.parametrize("scope", ["all", "handler", "tenant", "destination"])
 def test_merging_keeps_the_credit_for_a_pause(rig: Rig, scope: str) -> None:
@@ -226,6 +231,7 @@ def test_replacement_gets_pause_credit_only_while_its_predecessor_would_have(rig
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-resend", "postgres-backfill")
 @pytest.mark.parametrize("kind", ["resend", "backfill"])
 def test_resent_events_keep_their_order_through_a_retry_and_a_halt(rig: Rig, kind: str) -> None:
@@ -245,6 +251,7 @@ def test_resent_events_keep_their_order_through_a_retry_and_a_halt(rig: Rig, kin
     assert rig.drain(plan_id) == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.slow
 def test_resend_orders_listed_and_corrected_events_by_position(rig: Rig) -> None:
     rig.add_destination("first")
     dead, *others = rig.publish(9, 1, 2)

@@ -4,10 +4,13 @@ import sqlite3
 from contextlib import closing
 
 import psycopg
+import pytest
 from tests.support import ledger_templates
 from tests.support.ledger_templates import create, empty_database
 
 from redrive.ledger import opening
+
+pytestmark = pytest.mark.slow
 
 NOW = 1_700_000_000_000_000
 

@@ -66,6 +66,7 @@ only_postgres = pytest.mark.parametrize("harness", ["postgres"], indirect=True)
 # --- clean -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-every-decision", "verify-folds", "contract-on-postgresql")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-0")
@@ -78,6 +79,7 @@ def test_state_matches_history_after_random_operations(harness: LedgerHarness, s
     assert report.checked == len(set(churn.seqs)) > 50
 
 
+@pytest.mark.slow
 @pytest.mark.promise("verify-live", "postgres-verify")
 @pytest.mark.full_except("sqlite")
 def test_verify_raises_no_false_alarm_while_workers_work(harness: LedgerHarness) -> None:
@@ -443,6 +445,7 @@ def test_corrupt_sqlite_page_is_reported_only_with_quick_check(sample_ledger: Sa
     assert rules(run_verify(sample_ledger, path, lambda ledger: verify(ledger, quick_check=True))) == {"file"}
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_integrity_report_names_deliveries_and_caps_the_problems_listed(harness: LedgerHarness) -> None:
     for n in range(verify_module.MAX_PROBLEMS + 30):
@@ -473,6 +476,7 @@ def test_progress_callback_increases_to_the_total_in_chunks(
         run_verify(sample_ledger, damaged, lambda ledger: verify(ledger, chunk=0))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-verify")
 def test_integrity_check_reads_payloads_in_batches_of_bounded_size(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch

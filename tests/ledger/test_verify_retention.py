@@ -54,6 +54,7 @@ def problems_of(report: IntegrityReport) -> list[tuple[str, str]]:
     return [(problem.rule, problem.message) for problem in report.problems]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-verified")
 def test_verify_accepts_a_purged_delivery_that_left_only_its_deduplication_record(harness: LedgerHarness) -> None:
     purged, receiver_duplicate, retained_seq = (harness.enqueue(key).seq for key in ("gone", "known", "stays"))

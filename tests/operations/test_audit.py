@@ -240,6 +240,7 @@ def test_pagination_is_stable_while_entries_are_added(harness: LedgerHarness, au
         audit.list(after="nonsense")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("audit-searched")
 @pytest.mark.full_except("postgres")
 def test_documented_script_verifies_an_audit_export_and_detects_tampering(

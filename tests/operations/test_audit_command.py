@@ -13,6 +13,8 @@ from tests.support.wording import mentions
 
 from redrive.domain.policy import WEBHOOKS
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:

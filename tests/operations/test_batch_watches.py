@@ -139,6 +139,7 @@ def test_running_member_is_marked_only_during_a_long_attempt(rig):
     assert enqueued_callbacks(rig) == BOTH
 
 
+@pytest.mark.slow
 def test_cancellation_and_erasure_end_armed_batches(rig):
     cancelled, _ = create(rig, [1]), create(rig, [2], "erased", tenant="acme")
     assert arm_all(rig.app)
@@ -147,6 +148,7 @@ def test_cancellation_and_erasure_end_armed_batches(rig):
     assert (enqueued_callbacks(rig), rig.desk.ask("SELECT batch FROM @batch_watch")) == (["complete"], [])
 
 
+@pytest.mark.slow
 @on_postgres
 def test_watch_is_not_armed_during_an_uncommitted_change(rig):
     rig.app.batch([spec(1, if_pending="replace")], on_success=spec(1, "success"), allow_unknown=True)

@@ -62,6 +62,7 @@ def engine_url(rig: ConsoleRig, postgres: str = "psycopg", sqlite: str = "pysqli
     return url.replace("postgresql:", f"postgresql+{postgres}:").replace("sqlite:", f"sqlite+{sqlite}:")
 
 
+@pytest.mark.slow
 def test_on_success_waits_for_a_replay_and_on_complete_does_not(rig):
     batch = create(rig, range(3))
     first, *others = rig.desk.reserve(3)
@@ -177,6 +178,7 @@ def test_members_and_callbacks_keep_their_options(rig):
     assert view.available_at == rig.desk.now + 5_000_000
 
 
+@pytest.mark.slow
 def test_callback_of_a_newer_release_is_left_for_it_and_delays_no_other_batch(rig):
     newer, _ = create(rig, [1], "newer"), create(rig, [2], "other")
     rename = "UPDATE @batch_callback SET request = replace(request, ?, ?) WHERE batch = (SELECT min(batch) FROM @batch)"
@@ -187,6 +189,7 @@ def test_callback_of_a_newer_release_is_left_for_it_and_delays_no_other_batch(ri
     assert enqueued_callbacks(rig) == sorted(BOTH * 2)
 
 
+@pytest.mark.slow
 def test_retention_keeps_outcomes_until_the_callbacks_have_run(rig):
     def purge_after(days):
         rig.desk.pass_time(days * DAY)
@@ -250,6 +253,7 @@ def test_batch_commits_or_rolls_back_with_the_callers_transaction(rig):
     assert (rig.work(), enqueued_callbacks(rig)) == (7, ["complete", "empty", "success"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rig", ["postgres"], indirect=True)
 def test_uncommitted_members_postpone_the_callbacks_but_not_outcomes_or_other_members(rig):
     batch = create(rig, [1])
@@ -308,6 +312,7 @@ def test_client_cli_and_console_follow_and_cancel_a_batch(rig, monkeypatch):
     assert (rig.app.batches.show(batch.id).cancelled, enqueued_callbacks(rig)) == (59, ["complete"])
 
 
+@pytest.mark.slow
 def test_sandbox_runs_a_chord_whose_retried_member_adds_members():
     app, seen = Redrive(), []
 

@@ -9,6 +9,8 @@ import pytest
 from tests.support.cli_rig import environment, ok, run
 from tests.support.wording import mentions
 
+pytestmark = pytest.mark.slow
+
 REASON = ("--reason", "x")
 JOB = ("--allow-unknown", "--default-policy", "-q")
 

@@ -53,6 +53,7 @@ def audit(url: str) -> list[tuple[Any, ...]]:
     return [tuple(row) for row in rows if row[1].startswith(("limit.", "gate."))]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("limits-at-run-time")
 @pytest.mark.full_except("sqlite")
 def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:

@@ -552,6 +552,7 @@ def claim(ledger: Any, worker: int, claim_size: int) -> list[Any]:
     return list(asyncio.run(ledger.claim(worker, [JOB], LaneDemand(claim_size), LEASE)).leases)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_concurrent_claims_never_exceed_the_limit(job_queue: QueueHarness, limits: Limits) -> None:
     """Nobody ends anything within a round, so that each has exactly as many leases as there are places."""
@@ -645,6 +646,7 @@ def test_tenant_without_waiting_jobs_is_allocated_no_share_of_a_claimed_batch(
     assert states_and_quotas() == ([3, 3], [0, 0])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("limits-at-run-time")
 @pytest.mark.parametrize("concurrency", [2, 25])
 @pytest.mark.full_except("postgres-2")
@@ -699,6 +701,7 @@ def test_updating_a_limit_refills_its_token_bucket_only_if_the_rate_or_burst_cha
     )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.full_except("sqlite")
 def test_global_rate_limit_holds_in_every_time_window_across_several_workers(

@@ -141,6 +141,7 @@ def test_pause_applies_to_other_connections_at_once_and_uses_no_attempt(harness:
         other_ledger.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pause-in-force-at-once")
 @pytest.mark.full_except("sqlite")
 def test_nothing_starts_after_pause_returns_despite_concurrent_claims(harness: PauseHarness) -> None:
@@ -363,6 +364,7 @@ def test_expiry_deadline_is_extended_only_up_to_the_end_of_the_pause(harness: Pa
     assert harness.left(seq) == HOUR - gap
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-1")
@@ -467,6 +469,7 @@ def test_background_task_finishes_adding_paused_time_to_expiry_deadlines_after_a
     assert not clean_up(harness.ledger)
 
 
+@pytest.mark.slow
 def test_delivery_claimed_right_after_a_pause_still_gets_its_deadline_extension(harness: PauseHarness) -> None:
     """A claim may come between the end of a pause and the giving back; what comes of it is as if it had not."""
     policy = Policy(max_attempts=3, max_age=HOUR, base=20 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
@@ -530,6 +533,7 @@ def test_integrity_check_compares_the_deadline_with_recorded_extensions(harness:
 # --- seen --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pause-in-force-at-once")
 def test_status_lists_pauses_and_the_timeline_shows_matching_ones(harness: PauseHarness) -> None:
     early = harness.enqueue("a").seq
@@ -565,6 +569,7 @@ def test_status_lists_pauses_and_the_timeline_shows_matching_ones(harness: Pause
 # --- one delivery ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("one-delivery-held")
 def test_held_delivery_is_skipped_while_others_are_claimed(harness: PauseHarness) -> None:
     suspect, valid = harness.enqueue("a").seq, harness.enqueue("b").seq

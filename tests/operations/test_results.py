@@ -255,6 +255,7 @@ def test_progress_counts_must_be_storable_integers(count: Any) -> None:
             check_progress(completed, total, "")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("snooze")
 def test_snoozed_job_is_delayed_without_jitter_uses_no_attempt_and_is_dead_lettered_at_max_age(
     scenario: ConsoleRig, app: Redrive
@@ -293,6 +294,7 @@ def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> No
     assert (view.disposition, view.last_category) == ("cancelled", "retry_requested")
 
 
+@pytest.mark.slow
 def test_waiting_for_a_result_in_the_test_sandbox_fast_forwards_through_snoozes() -> None:
     app, returns = Redrive(), iter([Snooze("1h"), Snooze(0), "first", "second", "second"])
     app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, payload: next(returns))
@@ -313,6 +315,7 @@ class Receipt:
     due: date
 
 
+@pytest.mark.slow
 def test_task_result_is_deserialized_to_its_annotated_return_type() -> None:
     app, expected = Redrive(), Receipt(Decimal("9.50"), date(2030, 1, 1))
 

@@ -101,6 +101,7 @@ def test_resolver_must_name_exactly_one_whole_tenant(shop):
         assert Visitor(shop.app, resolve_tenant=lambda request, value=identity: value).get("/").status_code == 500
 
 
+@pytest.mark.slow
 def test_cross_site_posts_change_nothing(shop):
     endpoint, visitor = shop.acme.create(shop.hooks.url("/a")), Visitor(shop.app)
     (delivery,) = shop.publish().deliveries

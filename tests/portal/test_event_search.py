@@ -14,6 +14,8 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def shop(url, monkeypatch):

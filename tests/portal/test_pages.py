@@ -61,6 +61,7 @@ def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
     assert (visitor.post(f"{path}/remove").url.path, shop.acme.list()) == (f"{MOUNT}/", [])
 
 
+@pytest.mark.slow
 def test_delayed_event_offers_resend_only_once_it_is_due(shop, visitor):
     endpoint = shop.acme.create(shop.hooks.url("/a"))
     (delivery_id,) = shop.publish(delay="10m").deliveries
@@ -75,6 +76,7 @@ def test_delayed_event_offers_resend_only_once_it_is_due(shop, visitor):
     assert not errors(visitor.post(f"{path}/resend"))
 
 
+@pytest.mark.slow
 def test_get_requests_change_nothing_and_never_show_a_secret(shop, visitor):
     endpoint = shop.acme.create(shop.hooks.url("/a").replace("//", "//ada:planted@"), headers={"X-Key": "planted"})
     (delivery,) = shop.publish().deliveries
@@ -87,6 +89,7 @@ def test_get_requests_change_nothing_and_never_show_a_secret(shop, visitor):
     assert (endpoint.secret in page.text, page.headers["cache-control"]) == (True, "no-store")
 
 
+@pytest.mark.slow
 def test_imported_text_secret_is_also_shown_in_the_form_that_libraries_verify(shop, visitor):
     endpoint = shop.acme.create(shop.hooks.url("/a"), secret="their old secret")
     shop.publish()
@@ -96,6 +99,7 @@ def test_imported_text_secret_is_also_shown_in_the_form_that_libraries_verify(sh
     Webhook(page.partition('id="library-secret">')[2].partition("<")[0]).verify(body, headers)
 
 
+@pytest.mark.slow
 def test_deliveries_are_filtered_and_paged(shop, visitor, monkeypatch):
     monkeypatch.setattr(pages, "PAGE_SIZE", 2)
     path = f"/endpoints/{shop.acme.create(shop.hooks.url('/a')).id}"
@@ -114,6 +118,7 @@ def test_deliveries_are_filtered_and_paged(shop, visitor, monkeypatch):
         assert visitor.get(missing).status_code == 404
 
 
+@pytest.mark.slow
 def test_invalid_input_is_shown_again_with_a_sentence_beside_its_field(shop, visitor):
     url = shop.hooks.url("/a")
     path = f"/endpoints/{shop.acme.create(url).id}"
@@ -151,6 +156,7 @@ def test_rejected_form_does_not_repeat_the_password_of_a_url(shop, visitor, star
     assert (page.status_code, "planted" in page.text, "/kept" in page.text) == (422, False, True)
 
 
+@pytest.mark.slow
 def test_blocked_urls_and_quotas_are_explained_without_hints(shop, visitor):
     limits = {"max_endpoints": 1, "resend_limit": "1/h"}
     shop.app.configure_webhooks(endpoint_template={**TEMPLATE, **limits})
@@ -212,6 +218,7 @@ def test_catalog_explains_only_the_signatures_that_the_customer_receives(shop, v
     ]
 
 
+@pytest.mark.slow
 def test_server_faults_get_a_neutral_page_and_a_log_line(shop, tmp_path, caplog):
     def broken_login(request):
         raise RuntimeError("planted")

@@ -189,6 +189,7 @@ def test_forked_child_cannot_use_a_transaction_opened_by_its_parent(
     assert keys(app) == ["later", "parent"]
 
 
+@pytest.mark.slow
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
 def test_fork_during_a_long_read_in_another_thread_times_out_and_the_child_gets_a_clear_error(

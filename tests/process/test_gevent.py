@@ -49,6 +49,7 @@ def test_greenlets_enqueue_publish_and_start_subprocesses_at_once(url: str, orde
     assert stored(url, "event_key FROM {}event") == committed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.full_except("first")
 def test_locked_sqlite_ledger_blocks_only_the_greenlets_that_write(sqlite_url: str, order: str) -> None:

@@ -86,6 +86,7 @@ def test_client_and_cli_work_through_the_api(tmp_path: Path) -> None:
             assert delivery.id in json.dumps(json.loads(result.stdout))
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("library")
 @pytest.mark.parametrize("program", [LIBRARY, MODULES], ids=["library", "modules"])
 def test_modules_import_and_opening_a_ledger_names_the_limit(tmp_path: Path, program: str) -> None:

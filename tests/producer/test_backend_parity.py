@@ -117,6 +117,7 @@ def history(location: Path | str, seed: int, monkeypatch: pytest.MonkeyPatch) ->
         return results + [row for query in QUERIES for row in harness.ask(query)]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("0")
 @pytest.mark.parametrize("seed", range(20))
 def test_random_calls_store_the_same_rows(

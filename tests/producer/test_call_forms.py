@@ -114,6 +114,7 @@ def engine_url(url: str, *, waits: bool) -> str:
     return url.replace("postgresql:", "postgresql+psycopg:")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("enqueue-scoped-session")
 def test_enqueue_accepts_a_sqlalchemy_scoped_session(app: Redrive, url: str) -> None:
     engine = sa.create_engine(engine_url(url, waits=False))
@@ -133,6 +134,7 @@ def test_enqueue_accepts_a_sqlalchemy_scoped_session(app: Redrive, url: str) -> 
     engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("enqueue-scoped-session")
 def test_async_enqueue_accepts_a_sqlalchemy_async_scoped_session(app: Redrive, url: str) -> None:
     async def main() -> None:
@@ -172,6 +174,7 @@ def producers_url(database: str) -> Iterator[str]:
             conn.execute(f"DROP ROLE {role}")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("enqueue-no-error-after-acceptance")
 def test_cli_enqueues_and_publishes_with_only_producer_grants(
     producers_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -188,6 +191,7 @@ def test_cli_enqueues_and_publishes_with_only_producer_grants(
     assert run(*job, "").code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("enqueue-no-error-after-acceptance")
 def test_failure_to_count_rejections_does_not_fail_valid_enqueues(database: str) -> None:
     with Redrive(database) as app:
@@ -225,6 +229,7 @@ def files(folder: Path) -> list[str]:
     return sorted(str(file.relative_to(folder)) for file in folder.rglob("*.db"))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-relative-path")
 def test_relative_ledger_path_resolves_against_the_directory_at_first_use(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -274,6 +279,7 @@ def test_missing_ledger_in_the_current_directory_does_not_fall_back_to_another(
     shop.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-relative-path")
 def test_init_with_a_relative_path_creates_a_separate_ledger_in_each_directory(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

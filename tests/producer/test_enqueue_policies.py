@@ -40,6 +40,7 @@ def budgets(app: Redrive) -> list[tuple[Any, ...]]:
     return query(app, "SELECT max_attempts, deadline_at - available_at FROM delivery_state ORDER BY seq")
 
 
+@pytest.mark.slow
 def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> None:
     job_policy = Policy(max_attempts=2, max_age=3_600_000_000, on_unknown=OnUnknown.HOLD)
     runs: list[tuple[int, int]] = []
@@ -63,6 +64,7 @@ def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> N
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-unknown-handler-enqueue")
 def test_enqueue_for_an_unregistered_handler_requires_a_retry_policy_which_the_worker_then_uses(tmp_path: Path) -> None:
     hold = Policy(max_attempts=2, base="1ms", cap="1ms", on_unknown=OnUnknown.HOLD)

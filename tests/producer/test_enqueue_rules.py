@@ -260,6 +260,7 @@ def test_delay_or_run_time_sets_when_the_job_is_due(tmp_path: Path) -> None:
         assert views["past"].deadline_at == accepted["past"] + FAST.max_age
 
 
+@pytest.mark.slow
 @pytest.mark.promise("budget-age", "job-delay-priority")
 def test_a_delayed_job_does_not_run_early_and_its_age_starts_when_it_is_due(tmp_path: Path) -> None:
     clock = ManualClock()
@@ -304,6 +305,7 @@ def test_priority_decides_what_runs_first(tmp_path: Path) -> None:
     assert run_order == [0, 1, 1, 2, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-delay-priority")
 def test_low_priority_job_does_not_wait_for_all_high_priority_jobs_of_another_handler(tmp_path: Path) -> None:
     from redrive.worker.settings import WorkerSettings

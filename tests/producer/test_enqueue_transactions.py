@@ -36,6 +36,7 @@ from redrive.errors import EnvironmentMismatch, LedgerBusy
 from redrive.worker.settings import WorkerSettings
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
 @pytest.mark.parametrize("kind", SYNC)
 @pytest.mark.full_except("sqlite3")
@@ -86,6 +87,7 @@ def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, kind: 
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-enqueue-sqlalchemy-async")
 @pytest.mark.parametrize("kind", ASYNC)
 @pytest.mark.parametrize("end", ["commit", "rollback"])
@@ -113,6 +115,7 @@ def test_enqueue_joins_the_transaction_of_an_async_connection_or_session(tmp_pat
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("publish-atomic")
 def test_event_is_sent_only_if_the_callers_transaction_commits(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
@@ -299,6 +302,7 @@ def test_locked_database_raises_ledger_busy_instead_of_a_driver_error(tmp_path: 
 # --- many at once ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_concurrent_async_enqueues_create_one_job_per_key(tmp_path: Path) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
@@ -337,6 +341,7 @@ app.close()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-concurrent-one-delivery")
 def test_processes_that_enqueue_the_same_work_at_the_same_moment_make_one_delivery_each(tmp_path: Path) -> None:
     with prepared_app(tmp_path) as app:

@@ -86,6 +86,7 @@ def test_invalid_defaults_are_rejected_at_once(defaults: Any) -> None:
         Redrive(task_defaults=defaults)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-options-survive")
 @pytest.mark.full_except("sqlite")
 def test_timeout_of_a_call_applies_to_every_attempt(
@@ -107,6 +108,7 @@ def test_timeout_of_a_call_applies_to_every_attempt(
     assert [categories(app, job) for job in (*short, long)] == [["handler_timeout"] * 2] * 2 + [["ok"]]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-on")
 @pytest.mark.full_except("sqlite")
 def test_only_listed_exceptions_are_retried(app: Redrive) -> None:
@@ -165,6 +167,7 @@ def test_options_survive_retries_replays_and_corrections(app: Redrive, harness: 
     assert seen == [("slow", {"user": "é\x00", "request": "r-1"})] * 6
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-options-survive")
 def test_merged_job_has_the_newest_value_of_each_option(app: Redrive) -> None:
     first = {"pool": "slow", "metadata": {"call": 1}}
@@ -184,6 +187,7 @@ def test_merged_job_has_the_newest_value_of_each_option(app: Redrive) -> None:
     assert [app.results.wait(job.delivery_id) for job in jobs] == [expected for _, expected in cases]
 
 
+@pytest.mark.slow
 def test_only_new_jobs_with_options_store_them(app: Redrive, harness: LedgerHarness) -> None:
     first = app.enqueue("echo", key=0, metadata={"n": "first"})
     with pytest.raises(Conflict):
@@ -195,6 +199,7 @@ def test_only_new_jobs_with_options_store_them(app: Redrive, harness: LedgerHarn
     assert harness.ask("SELECT count(*) FROM @job_options") == [(300,)]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_retention_deletes_metadata_with_the_job(app: Redrive, harness: LedgerHarness) -> None:
     job = app.enqueue("echo", key=1, metadata={"email": "ann@example.com"})

@@ -23,7 +23,7 @@ from redrive.producer import batch_draft
 from redrive.tasks.batch import Batch
 from redrive.webhooks.publish import Event
 
-pytestmark = pytest.mark.promise("enqueue-round-trips")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("enqueue-round-trips")]
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 SEQUENCE = {"sequence": "order", "on_dead": "block"}
 COMMON = {"tenant": "acme", "scope": "eu", "priority": 1, "policy": Policy(max_attempts=3)}

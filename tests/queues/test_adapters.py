@@ -21,7 +21,7 @@ from redrive.bridge.letters import formats
 from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader, decode, encode
 from redrive.queues.broker import check
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")]
 OK = "delivered/ok"
 KINDS = ["rabbitmq", "sqs", "sqs.fifo", "redis-stream"]
 

@@ -23,6 +23,8 @@ from tests.support.services.process import free_port
 from redrive.bridge.broker import BrokerError
 from redrive.bridge.message import QueueMessage
 
+pytestmark = pytest.mark.slow
+
 OK = ["delivered/ok"]
 MESSAGE = QueueMessage(b"{}")
 

@@ -125,6 +125,7 @@ def test_consuming_and_tickets_follow_a_redis_failover(request: pytest.FixtureRe
             assert client.take(1)[0].message.body == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("send-backpressure")
 def test_redis_at_maxmemory_uses_no_attempts_and_is_reported(
     request: pytest.FixtureRequest, app: Redrive, monkeypatch: pytest.MonkeyPatch
@@ -255,6 +256,7 @@ def test_redis_cluster_and_sentinel_urls_are_refused(url: str, topology: str) ->
         assert "hunter2" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_redis_receive_can_be_cancelled_at_any_point(request: pytest.FixtureRequest) -> None:
     settings = parse_queues({"orders": new_queue(request, "redis-stream")})["orders"]
 

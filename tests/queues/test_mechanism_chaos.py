@@ -57,6 +57,7 @@ def process(folder: Path, name: str) -> Iterator[subprocess.Popen[bytes]]:
             started.terminate()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("broker-failures-only-delay")
 @pytest.mark.parametrize(
     ("url", "kind", "count", "rounds"),

@@ -11,7 +11,7 @@ from tests.support.mechanism_rig import Fleet, rows
 
 from redrive.domain.gates import Gate, GateKind
 
-pytestmark = pytest.mark.promise("contract-on-brokers")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("contract-on-brokers")]
 
 
 @pytest.mark.full

@@ -49,6 +49,7 @@ def test_invalid_broker_url_is_rejected_without_leaking_its_password(value: str)
     assert "hunter2" not in str(raised.value.as_dict())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
 @pytest.mark.full_except("redis")
@@ -56,6 +57,7 @@ def test_check_command_connects_to_the_broker_that_notifies_workers_of_jobs(mech
     assert finding(mechanism.replace("redis:", "valkey:"))["state"] == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("kind", ["redis", "rabbitmq"])
 @pytest.mark.full_except("rabbitmq")
@@ -68,6 +70,7 @@ def test_check_command_reports_broker_problems_without_the_password(kind: str, r
     assert "hunter2" not in str(findings) + ok("config", "--mechanism", refused).out
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("ledger")
 def test_missing_broker_client_library_error_names_the_extra_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pika", None)
@@ -82,6 +85,7 @@ def test_relay_command_fails_without_a_configured_broker() -> None:
     assert run("relay").code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("kind", [RedisServer, pytest.param(RabbitServer, marks=pytest.mark.full)])
 def test_tls_connection_verifies_the_broker_certificate_and_hostname(

@@ -119,6 +119,7 @@ def test_another_worker_takes_over_sending_job_notifications_when_the_current_se
     assert not fleet.has_relay()
 
 
+@pytest.mark.slow
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
 def test_no_scheduled_run_is_skipped_while_another_worker_takes_over_sending_job_notifications(fleet: Fleet) -> None:
@@ -220,6 +221,7 @@ def test_switching_the_broker_that_notifies_workers_loses_and_repeats_no_job_in_
     assert (len(fleet.started("delayed")), len(fleet.started("failing"))) == (5, 15)
 
 
+@pytest.mark.slow
 @without_broker
 def test_count_of_jobs_to_notify_workers_about_excludes_those_blocked_by_limits_or_pauses(fleet: Fleet) -> None:
     app = fleet.producer

@@ -112,6 +112,7 @@ def test_concurrent_duplicate_waits_for_the_first_transaction(engine: sa.Engine,
     assert stored_ids(engine) == ["dlv_1"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("receiver-acts-once")
 def test_only_one_of_many_concurrent_duplicates_is_treated_as_new(engine: sa.Engine) -> None:
     inbox = Inbox()

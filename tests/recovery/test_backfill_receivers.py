@@ -103,6 +103,7 @@ def test_backfill_treats_destinations_with_the_same_normalized_url_as_one_receiv
     assert preview(scenario) == ((0, {"already_received": 1}) if excluded else (1, {}))
 
 
+@pytest.mark.slow
 def test_other_tenants_deliveries_to_the_url_are_ignored(scenario: ConsoleRig) -> None:
     add_destination(scenario, "billing", tenant="zoe")
     for tenant in ("acme", "zoe"):
@@ -129,6 +130,7 @@ def test_backfill_skips_an_event_already_sent_to_the_same_url_with_a_corrected_p
     assert preview(scenario) == (0, {"already_received": 1})
 
 
+@pytest.mark.slow
 def test_backfill_compares_each_past_delivery_with_the_url_it_was_sent_to(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     deliver(scenario, 1)
@@ -142,6 +144,7 @@ def test_backfill_compares_each_past_delivery_with_the_url_it_was_sent_to(scenar
     assert preview(scenario) == (2, {"in_doubt": 5})
 
 
+@pytest.mark.slow
 def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleRig) -> None:
     scenario.publish(3)
     for name in ("billing", "invoices"):
@@ -153,6 +156,7 @@ def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleR
     assert (sum(plan.delivered for plan in plans), sum(plan.skipped for plan in plans)) == (3, 3)
 
 
+@pytest.mark.slow
 def test_backfill_skips_an_event_whose_delivery_was_purged_by_retention(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     add_destination(scenario, "broken", "https://example.org/hooks")  # its open dead letter keeps the payload
@@ -171,6 +175,7 @@ def test_backfill_only_options_are_rejected_on_a_plain_resend(option: str) -> No
     assert raised.value.param == option
 
 
+@pytest.mark.slow
 @sqlite_only
 def test_client_cli_and_console_can_backfill_events_that_were_already_received(scenario: ConsoleRig) -> None:
     remove_and_add_again(scenario)

@@ -65,6 +65,7 @@ def move(harness: LedgerHarness, seq: int, at: int) -> None:
     harness.ledger.transact_sync(lambda tx, now: reschedule(tx, now, {seq: at}, actor="ann", reason=None))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-now")
 def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abcde"]
@@ -87,6 +88,7 @@ def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harne
     assert set(harness.ask("SELECT actor, action, reason FROM @audit")) == {("ann", "deliveries.retried", "fixed")}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-now")
 def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(harness: LedgerHarness) -> None:
     bulk, pausing = Bulk(harness.ledger), Operations(harness.ledger).pausing
@@ -128,6 +130,7 @@ def test_bulk_retry_sends_one_probe_through_an_open_circuit_breaker(harness: Led
     assert len(harness.reserve(5)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["retry", "cancel"])
 def test_bulk_actions_enforce_roles_and_tenants_and_reject_bad_selections(harness: LedgerHarness, action: str) -> None:
     own_id, other_id = failed_delivery(harness, "a"), failed_delivery(harness, "b", tenant="zoe")
@@ -151,6 +154,7 @@ def test_bulk_actions_enforce_roles_and_tenants_and_reject_bad_selections(harnes
     assert (result.sample, result.skipped) == ((own_id,), {})
 
 
+@pytest.mark.slow
 def test_bulk_cancel_affects_only_the_previewed_deliveries(harness: LedgerHarness) -> None:
     bulk, failing = Bulk(harness.ledger), DeliveryFilter(category="http_5xx")
     failed_delivery(harness, "a")
@@ -171,6 +175,7 @@ def test_bulk_cancel_affects_only_the_previewed_deliveries(harness: LedgerHarnes
     assert states == {"a": "cancelled", "b": "cancelled", "running": "cancelled", "later": "waiting"}
 
 
+@pytest.mark.slow
 @ONLY_POSTGRES
 def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harness: LedgerHarness) -> None:
     first, second = harness.enqueue("a"), harness.enqueue("b")

@@ -22,6 +22,8 @@ from redrive.errors import Conflict, Forbidden
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 
 def states(rig: ConsoleRig, ids: list[str]) -> list[str]:
     return [rig.app.operations.show(delivery_id).disposition for delivery_id in ids]

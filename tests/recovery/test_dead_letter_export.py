@@ -84,6 +84,7 @@ def test_export_omits_an_erased_payload(harness: LedgerHarness) -> None:
     assert [item["payload"] for item in exported()] == [None]
 
 
+@pytest.mark.slow
 def test_console_previews_and_downloads_an_export(harness: LedgerHarness) -> None:
     fail(harness, "own", tenant="acme")
     fail(harness, "other", tenant="zenith")

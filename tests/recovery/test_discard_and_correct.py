@@ -51,6 +51,7 @@ def dead_letter_api(harness: LedgerHarness) -> DeadLetters:
     return DeadLetters(harness.ledger, Redrive(harness.url, environment="test").correction)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("dead-discard")
 def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: LedgerHarness) -> None:
     first, second, remaining = (create_dead_letter(harness, key) for key in "abc")
@@ -75,6 +76,7 @@ def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: 
     assert mentions(entry.text, "closed", "ann", "without", "test data")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("dead-discard")
 def test_operator_discarding_a_dead_letter_can_record_that_its_side_effect_did_happen(harness: LedgerHarness) -> None:
     delivery_id = create_dead_letter(harness, "a", UNSURE)

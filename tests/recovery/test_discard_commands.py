@@ -12,7 +12,7 @@ from tests.support.console_rig import INVALID, UNSURE, ConsoleRig
 from redrive.domain.actor import Role
 
 __all__ = ["address", "cli", "testbed"]
-pytestmark = pytest.mark.usefixtures("cli")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli")]
 
 
 def test_discard_reads_a_csv_file_and_prints_json(testbed: ConsoleRig) -> None:
@@ -47,7 +47,6 @@ def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None
     assert snapshot() == before
 
 
-@pytest.mark.slow
 @pytest.mark.promise("cli-dry-run")
 @pytest.mark.parametrize("remote", [True, False], ids=["api", "database"])
 def test_dry_run_of_a_discard_is_refused_until_another_user_approves(

@@ -21,6 +21,8 @@ from redrive.operations.audit import csv_lines
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 
+pytestmark = pytest.mark.slow
+
 TENANT = '=SUM(1,2) "Müller"'
 EVENT_IDS = ['@SUM(A1),"x"', "-1", "Bestellung 注文 \\ 7"]
 REASON = '+1, "quoted"\r\nsecond line\u2028third'

@@ -99,6 +99,7 @@ def app(harness: LedgerHarness) -> Iterator[Redrive]:
         yield application
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_halting_a_replay_turns_its_unstarted_deliveries_back_into_dead_letters_until_it_is_resumed(
     harness: LedgerHarness,
@@ -158,6 +159,7 @@ def test_delivery_requeued_after_its_replay_stopped_is_not_claimed_again(harness
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_claims(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
@@ -266,6 +268,7 @@ def test_remainder_of_an_ended_replay_can_be_replayed_by_another_plan(harness: L
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-report-adds-up")
 @pytest.mark.full_except("sqlite", "postgres-halted")
 def test_deliveries_moved_from_a_halted_replay_to_a_new_one_count_only_in_the_new_replays_progress(
@@ -286,6 +289,7 @@ def test_deliveries_moved_from_a_halted_replay_to_a_new_one_count_only_in_the_ne
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 def test_replayed_delivery_that_got_a_429_is_still_retried_after_an_operator_ends_the_replay(
     harness: LedgerHarness,
 ) -> None:
@@ -300,6 +304,7 @@ def test_replayed_delivery_that_got_a_429_is_still_retried_after_an_operator_end
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_resumed_replay_sends_only_a_small_trial_batch_until_its_outcomes_are_known(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
@@ -324,6 +329,7 @@ def test_resumed_replay_sends_only_a_small_trial_batch_until_its_outcomes_are_kn
     assert started_count == 3
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-canary")
 @pytest.mark.full_except("sqlite")
 def test_resumed_replay_computes_its_failure_rate_only_from_new_deliveries(harness: LedgerHarness) -> None:
@@ -379,6 +385,7 @@ def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: Led
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite-ended")
 def test_replay_stopped_before_attempting_a_delivery_does_not_count_towards_its_max_replay_count(
     harness: LedgerHarness, stop: Stop
@@ -396,6 +403,7 @@ def test_replay_stopped_before_attempting_a_delivery_does_not_count_towards_its_
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 def test_ending_a_replay_keeps_the_failure_details_of_unsent_dead_letters(harness: LedgerHarness) -> None:
     """The same dead letter: what it was answered with, and what has changed since it died."""
     create_dead_letters(harness, "a", "b")
@@ -414,6 +422,7 @@ def test_ending_a_replay_keeps_the_failure_details_of_unsent_dead_letters(harnes
     assert plans.create(Selection(), reason="new code", pacing=FAST).selected == 2
 
 
+@pytest.mark.slow
 def test_replay_counts_purged_deliveries_as_skipped_not_delivered(harness: LedgerHarness) -> None:
     cancelled, _ = create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
@@ -429,6 +438,7 @@ def test_replay_counts_purged_deliveries_as_skipped_not_delivered(harness: Ledge
     assert [(reason.why, reason.count) for reason in Releases(harness.ledger).reasons(view.id)] == [("purged", 2)]
 
 
+@pytest.mark.slow
 def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: LedgerHarness) -> None:
     """SQLite deals the highest number again once retention has taken its dead letter."""
     create_dead_letters(harness, "a", "b")
@@ -449,6 +459,7 @@ def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: Le
     assert harness.reserve(10) == []
 
 
+@pytest.mark.slow
 def test_second_replay_based_on_an_outdated_preview_cannot_send_deliveries_of_a_halted_replay(
     harness: LedgerHarness,
 ) -> None:
@@ -475,6 +486,7 @@ def test_second_replay_based_on_an_outdated_preview_cannot_send_deliveries_of_a_
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.full_except("sqlite-1")
 def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_queued_deliveries(

@@ -40,6 +40,7 @@ def queues(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Queues]:
         assert verify(harness.ledger).problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-to-watched")
 def test_replay_to_another_queue_waits_for_the_canary_in_that_queues_dead_letter_queue(queues: Queues) -> None:
     app = queues.app
@@ -64,6 +65,7 @@ def test_replay_to_another_queue_waits_for_the_canary_in_that_queues_dead_letter
     assert {item.delivery for item in app.plans.items(replay)[0]} > canary.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-to-watched")
 def test_replay_to_a_broken_queue_halts_and_leaves_one_dead_letter_per_message(queues: Queues) -> None:
     queues.fail(b"1", b"2", b"3", b"4")
@@ -76,6 +78,7 @@ def test_replay_to_a_broken_queue_halts_and_leaves_one_dead_letter_per_message(q
     assert queues.app.plans.preview(Selection(DeadLetterFilter(destination="spare"))).returning == 2
 
 
+@pytest.mark.slow
 def test_halting_cancels_unstarted_copies_and_keeps_their_dead_letters(queues: Queues) -> None:
     app = queues.app
     newest = queues.fail(b"1", b"2")
@@ -120,6 +123,7 @@ def test_target_queue_is_part_of_the_digest_the_approval_and_the_audit_log(queue
     assert [json.loads(after)["to"] for (after,) in entries] == ["spare"] * 3
 
 
+@pytest.mark.slow
 def test_replay_to_another_queue_respects_that_queues_limits(queues: Queues) -> None:
     app = queues.app
     newest = queues.fail(b"123", b"1234")
@@ -201,6 +205,7 @@ def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues
     assert queues.harness.ask("SELECT target FROM @audit WHERE action = 'dead.corrected'") == [(original,)]
 
 
+@pytest.mark.slow
 def test_client_exports_corrects_resends_and_replays_to_another_queue(
     queues: Queues, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -45,6 +45,7 @@ def test_mounted_api_enforces_the_replay_approval_threshold_from_the_config_file
     assert admin.post("/redrives", destination=scenario.ids["crm"], reason="fixed")["awaits_approval"]
 
 
+@pytest.mark.slow
 def test_mounted_console_enforces_the_replay_approval_threshold_from_the_config_file(scenario: ConsoleRig) -> None:
     browser = scenario.browser()
     action, values = form(
@@ -55,6 +56,7 @@ def test_mounted_console_enforces_the_replay_approval_threshold_from_the_config_
     assert not scenario.app.releases.list_running()
 
 
+@pytest.mark.slow
 def test_cli_suggests_a_command_that_stores_the_approval_threshold_in_the_ledger(scenario: ConsoleRig) -> None:
     suggestion = ok("plan", "rules").err.rpartition(": redrive ")[2]
     ok(*suggestion.split())

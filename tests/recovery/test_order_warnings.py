@@ -14,6 +14,8 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 JOBS = Selection(DeadLetterFilter(handler="job"))
 
 

@@ -70,6 +70,7 @@ def imported_messages(rig: Queues) -> Selection:
 CASES = {"redrive": dead_jobs, "resend": delivered_events, "copy": imported_messages}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", KINDS)
 def test_plan_obeys_approval_canary_rate_halt_and_resume(rig: Queues, name: str) -> None:
     assert name in CASES, f"add a case for the plan kind {name!r}"

@@ -89,6 +89,7 @@ def test_replay_requiring_evidence_of_a_fix_accepts_a_url_change_unless_a_later_
     assert plans.create(Selection(), reason="mended", pacing=FAST).selected == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-by-people")
 def test_resuming_a_halted_replay_requires_a_successful_test_webhook_after_its_failures(
     harness: LedgerHarness, app: Redrive
@@ -200,6 +201,7 @@ def test_destination_url_change_is_evidence_of_a_fix_even_if_another_destination
     assert Plans(harness.ledger).preview(Selection()).without_change(restart_counts=True) == ["failing"]
 
 
+@pytest.mark.slow
 def test_replay_plan_for_explicit_ids_reports_changes_since_its_creation(harness: LedgerHarness) -> None:
     first, second, _ = create_dead_letters(harness, "a", "b", "c")
     plans = Plans(harness.ledger)

@@ -23,6 +23,8 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def testbed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ConsoleRig]:
@@ -38,7 +40,6 @@ def figures(page: Any) -> list[int]:
     return [int(count) for count in re.findall(r"<dd>(?:<a[^>]*>)?(\d+)", section)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("max_inline", [300, 1], ids=["inline", "background"])
 def test_console_recovers_a_paused_live_group_with_one_confirmation(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, max_inline: int
@@ -62,7 +63,6 @@ def test_console_recovers_a_paused_live_group_with_one_confirmation(
     assert testbed.app.operations.status().dispositions["delivered"].count == 5
 
 
-@pytest.mark.slow
 def test_console_replays_jobs_that_raised_only_with_consent(testbed: ConsoleRig) -> None:
     jobs = Jobs(testbed)
     jobs.enqueue("waiting")
@@ -158,7 +158,6 @@ def test_halted_replay_shows_the_new_exception(testbed: ConsoleRig) -> None:
     assert "ZeroDivisionError" in run("release", "report", replay.id).out
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("cli")
 def test_previews_after_plain_503s_do_not_warn_of_duplicates(testbed: ConsoleRig) -> None:
     destination = testbed.destination("erp", "zoe", policy=ONCE)

@@ -93,6 +93,7 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
     assert len(events) == len(set(events)) == 4
 
 
+@pytest.mark.slow
 def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRig) -> None:
     destination = rig.destination("crm", policy=SLOW)
     fail_webhooks(rig, waiting=0)
@@ -103,6 +104,7 @@ def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRi
     assert rig.work() >= 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recover-once")
 def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_replay(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
@@ -142,6 +144,7 @@ def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
     assert jobs.effects == dict.fromkeys("abcd", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recover-all-or-nothing")
 def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)

@@ -22,6 +22,8 @@ from redrive.ledger.queries import search
 from redrive.ledger.statements import sql
 from redrive.recovery.preview import Selection
 
+pytestmark = pytest.mark.slow
+
 SHOP = """
 from pathlib import Path
 from redrive import Permanent, Redrive
@@ -129,7 +131,6 @@ def test_replay_accepts_delivery_ids_and_rejects_invalid_selections(shop: Path) 
         assert "IDs or filters" in run("replay", *arguments).err
 
 
-@pytest.mark.slow
 @pytest.mark.promise("redrive-second-person")
 def test_replay_plan_is_approved_by_a_second_user_and_reports_failed_deliveries(shop: Path) -> None:
     assert run("plan", "rules", "--approve-over", "10").code == 2  # why?
@@ -292,7 +293,6 @@ def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: 
         assert ("redrive resume" in stderr, f"redrive cancel {plan}" in stderr) == (False, True)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("redrive-by-people")
 def test_code_in_a_job_handler_can_create_a_dead_letter_replay_plan_but_cannot_start_it(shop: Path) -> None:
     with Redrive() as app:

@@ -33,6 +33,7 @@ def stopped(rig, **options):
     return [blocker for blocker in rig.app.insight.health(**options).blockers if blocker.code == "sequence_stopped"]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_update_enqueued_during_a_replay_runs_last(rig):
     rig.dead(range(25), sequence="s")
@@ -44,6 +45,7 @@ def test_update_enqueued_during_a_replay_runs_last(rig):
     assert rig.drain() == list(range(1, 26))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lock", [None, "account"])
 @pytest.mark.full_except("postgres-account")
 def test_start_takes_the_turn_from_a_newer_delivery(rig, lock):
@@ -113,6 +115,7 @@ def test_recovery_reserves_before_it_resumes(rig, decision, monkeypatch):
     assert rig.drain() == ([0, 1, 2] if decision in ("none", "approve") else [2])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_dead", ["continue", "block"])
 @pytest.mark.full_except("sqlite-block", "postgres-continue")
 def test_only_a_halted_replay_is_reported_as_stopping_its_sequences(rig, on_dead):
@@ -134,6 +137,7 @@ def test_only_a_halted_replay_is_reported_as_stopping_its_sequences(rig, on_dead
     assert [payload for payload in rig.drain() if payload != "other"] == [0, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["end", "discard", "correct", "cancel", "hold", "expire", "fail"])
 @pytest.mark.full_except("postgres-end", "sqlite-hold")
 def test_sequence_continues_when_its_dead_letter_leaves_the_replay(rig, way):
@@ -156,6 +160,7 @@ def test_sequence_continues_when_its_dead_letter_leaves_the_replay(rig, way):
     assert rig.harness.ask("SELECT * FROM @order_queue") == []
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_ending_a_replay_leaves_a_blocking_dead_letter_in_place(rig):
     (dead,) = rig.dead([0], sequence="s", on_dead="block")
@@ -165,6 +170,7 @@ def test_ending_a_replay_leaves_a_blocking_dead_letter_in_place(rig):
     assert [blocker.delivery for blocker in stopped(rig)] == [dead]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_two_replays_of_one_sequence_take_turns(rig):
     dead = rig.dead(range(4), sequence="s")

@@ -188,6 +188,7 @@ def test_replay_report_accounts_for_every_planned_delivery(harness: LedgerHarnes
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-leaves-out")
 def test_replay_excludes_unsafe_deliveries_and_gives_the_reason(harness: LedgerHarness) -> None:
     (late,) = create_dead_letters(harness, "late")
@@ -218,6 +219,7 @@ def test_replay_excludes_deliveries_that_no_running_worker_handles(harness: Ledg
     assert Plans(harness.ledger).preview(Selection()).selected == 1, "nobody runs now: that says nothing"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-leaves-out")
 def test_plan_diff_shows_new_dead_letters_and_excludes_a_disabled_destination(harness: LedgerHarness) -> None:
     harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
@@ -235,6 +237,7 @@ def test_plan_diff_shows_new_dead_letters_and_excludes_a_disabled_destination(ha
         plans.create(Selection(), reason="mended")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-beside-others")
 @pytest.mark.full_except("sqlite")
 def test_replaying_one_tenants_dead_letters_does_not_delay_or_affect_other_tenants_jobs(harness: LedgerHarness) -> None:
@@ -252,6 +255,7 @@ def test_replaying_one_tenants_dead_letters_does_not_delay_or_affect_other_tenan
     assert step_replay(harness, view).progress == (30, 0, 0, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-leaves-out")
 @pytest.mark.full_except("sqlite")
 def test_only_an_admin_can_replay_a_delivery_beyond_the_replay_limit(harness: LedgerHarness) -> None:
@@ -280,6 +284,7 @@ def test_replay_in_which_a_delivery_expired_unattempted_does_not_count_towards_i
     assert Plans(harness.ledger).preview(selection_of(delivery)).left_out == {}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-at-a-rate")
 def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
@@ -295,6 +300,7 @@ def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-canary")
 def test_replay_sends_the_remaining_deliveries_only_after_an_initial_trial_batch_succeeds(
     harness: LedgerHarness,
@@ -308,6 +314,7 @@ def test_replay_sends_the_remaining_deliveries_only_after_an_initial_trial_batch
     assert step_replay(harness, view).released == 6
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-halts-itself")
 def test_replay_halts_itself_when_too_many_deliveries_fail_again(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(6)))
@@ -337,6 +344,7 @@ def test_replay_halted_by_failures_starts_with_a_new_trial_batch_when_resumed(ha
     assert step_replay(harness, view).state is ReplayState.DONE
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-halt-resume")
 @pytest.mark.full_except("sqlite")
 def test_replay_enqueues_at_most_one_seconds_worth_of_its_rate_while_no_worker_takes_the_jobs(
@@ -381,6 +389,7 @@ def test_plan_from_a_preview_excludes_newer_dead_letters(harness: LedgerHarness)
     assert Plans(harness.ledger).create(Selection(), reason="mended", pacing=FAST, seen=preview).selected == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-halt-resume")
 @pytest.mark.full_except("sqlite")
 def test_replay_can_be_halted_resumed_at_a_lower_rate_and_ended(harness: LedgerHarness) -> None:
@@ -710,6 +719,7 @@ def test_replay_plan_for_explicit_ids_excludes_deliveries_that_are_not_dead_with
     assert sum(group["matches"] for group in summary["groups"]) == 4
 
 
+@pytest.mark.slow
 def test_replay_filter_with_a_misspelled_name_is_rejected_with_a_suggestion(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", tenant="acme", destination="accounting")
     plans = Plans(harness.ledger)
@@ -772,6 +782,7 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
     assert 0 < opened_at - started[0] <= SECOND
 
 
+@pytest.mark.slow
 @pytest.mark.promise("redrive-survives-kill")
 @pytest.mark.full_except("sqlite")
 def test_killed_replay_continues_without_loss_or_duplicates(harness: LedgerHarness) -> None:

@@ -73,6 +73,7 @@ def states(scenario: ConsoleRig, **filters: Any) -> list[str]:
     )
 
 
+@pytest.mark.slow
 def test_resend_creates_linked_deliveries_of_the_same_event(scenario: ConsoleRig) -> None:
     originals, operations = publish_and_deliver(scenario, 3), scenario.app.operations
     plan = start_plan(scenario, CRM)
@@ -91,6 +92,7 @@ def test_resend_creates_linked_deliveries_of_the_same_event(scenario: ConsoleRig
     assert list(scenario.app.publish("lease.paid", {"n": 1}, event_id="E-1", tenant="acme").deliveries) == originals[:1]
 
 
+@pytest.mark.slow
 def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 11)
     plan, releases = start_plan(scenario, CRM), scenario.app.releases
@@ -110,6 +112,7 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario
     assert not scenario.app.operations.dead_letters(DeadLetterFilter(state=None)).items
 
 
+@pytest.mark.slow
 def test_resending_delivered_webhooks_halts_when_the_initial_trial_batch_fails(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 6)
     plan = start_plan(scenario, CRM)
@@ -151,6 +154,7 @@ def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     assert scenario.app.plans.preview(BACKFILL).selected == 0
 
 
+@pytest.mark.slow
 def test_purge_keeps_payloads_already_queued_for_resending_and_the_resend_skips_purged_ones(
     scenario: ConsoleRig,
 ) -> None:
@@ -207,6 +211,7 @@ def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_kee
     assert len(scenario.app.audit.list(AuditFilter(action="destination.remove")).items) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["postgres"], indirect=True)
 def test_round_trips_of_a_removal_do_not_grow_with_the_backlog(scenario: ConsoleRig) -> None:
     def count_round_trips(destination_id: str, backlog: int) -> int:
@@ -235,6 +240,7 @@ def test_reconcile_cancels_deliveries_left_pending_when_removing_a_destination_w
     assert states(scenario) == ["cancelled"] * 5
 
 
+@pytest.mark.slow
 @sqlite_only
 def test_resend_and_destination_removal_enforce_roles_and_tenants(scenario: ConsoleRig, address: str) -> None:
     (original,), crm = publish_and_deliver(scenario, 1), scenario.ids["crm"]
@@ -260,6 +266,7 @@ def test_resend_and_destination_removal_enforce_roles_and_tenants(scenario: Cons
         assert client.destinations.get("crm~removed").removed
 
 
+@pytest.mark.slow
 @sqlite_only
 def test_console_resends_only_previewed_deliveries_and_removes_a_destination_after_confirmation(
     scenario: ConsoleRig,
@@ -314,6 +321,7 @@ def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(sc
     assert scenario.app.plans.show(plan).delivered == 24
 
 
+@pytest.mark.slow
 def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_one(
     scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -44,6 +44,7 @@ def exhaust_attempts(rig: ConsoleRig) -> None:
         rig.desk.pass_time(MINUTE)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("replay-retryable")
 def test_only_exceptions_that_the_policy_retries_are_included(rig: ConsoleRig) -> None:
     app, effects = rig.app, []

@@ -136,6 +136,7 @@ def test_non_json_file_is_sent_byte_for_byte_when_published_and_corrected(endpoi
         assert [body for _, head, body in endpoint.seen if head["content-type"] == kind] == [sent, sent], kind
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recovery-whole")
 @pytest.mark.full_except("sqlite")
 def test_replay_after_a_lost_response_keeps_the_delivery_id(endpoint: Receiver) -> None:

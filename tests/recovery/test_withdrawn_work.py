@@ -121,6 +121,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("way", "kind", "state"), CASES)
 @pytest.mark.full_except(
     "sqlite-batch_cancel-job-dead",

@@ -123,6 +123,7 @@ def assert_separate_workers(app: Redrive) -> None:
     assert pairs == {(True, True), (False, False)}
 
 
+@pytest.mark.slow
 @SQLITE_ONLY
 @pytest.mark.promise("rehearsal-is-isolated")
 def test_self_test_passes_without_disturbing_real_deliveries(app: Redrive, crm: cli_rig.Receiver) -> None:
@@ -290,6 +291,7 @@ Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), 
     assert_clean(app)
 
 
+@pytest.mark.slow
 @SQLITE_ONLY
 def test_dry_run_sends_and_writes_nothing(app: Redrive, crm: cli_rig.Receiver) -> None:
     audit = rows(app, "SELECT * FROM @audit")
@@ -310,6 +312,7 @@ def test_concurrent_second_self_test_is_refused(app: Redrive) -> None:
         pass
 
 
+@pytest.mark.slow
 @SQLITE_ONLY
 def test_self_test_fails_before_publishing_when_everything_is_paused(app: Redrive) -> None:
     ok("pause", "--all", "--reason", "incident")
@@ -330,6 +333,7 @@ def test_self_test_replays_with_the_least_privileged_role_and_a_rate_that_the_co
     assert role_and_rate(rules) == (role, Rate.parse(rate))
 
 
+@pytest.mark.slow
 @SQLITE_ONLY
 @pytest.mark.parametrize(
     ("responses", "statuses"),
@@ -358,6 +362,7 @@ def test_self_test_sends_the_same_event_twice_to_see_whether_the_webhook_receive
     assert not app.operations.search().items
 
 
+@pytest.mark.slow
 @SQLITE_ONLY
 @pytest.mark.promise("rehearsal-needs-confirmation")
 def test_self_test_of_a_real_destination_needs_confirmation_and_obeys_ssrf_rules(crm: cli_rig.Receiver) -> None:

@@ -43,6 +43,7 @@ def test_no_test_file_is_outside_the_folders_of_tests() -> None:
     assert not misplaced, "move these files to tests/<source package>/"
 
 
+@pytest.mark.slow
 def test_no_file_imports_a_test_file() -> None:
     imports = {
         name: match[0]

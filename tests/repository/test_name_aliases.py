@@ -57,6 +57,7 @@ def test_every_alias_is_the_same_object_as_its_new_name() -> None:
             assert star_import.get(old) is star_import.get(new)
 
 
+@pytest.mark.slow
 def test_no_two_classes_in_the_package_have_the_same_name() -> None:
     counts = Counter(
         name

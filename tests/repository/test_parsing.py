@@ -23,6 +23,7 @@ def mutated(draw: st.DrawFn, samples: list[bytes]) -> bytes:
     return draw(st.sampled_from([sample[:start] + insertion + sample[end:], sample + insertion + sample, insertion]))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("parsers-answer-or-say-why")
 @pytest.mark.parametrize("name", sorted(TARGETS))
 @pytest.mark.full_except("delivery-id")

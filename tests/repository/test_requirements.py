@@ -62,6 +62,7 @@ def test_test_summary_counts_skips_per_missing_service_and_still_reports_real_fa
         assert "apt-get install postgresql" in summary
 
 
+@pytest.mark.slow
 @pytest.mark.promise("services-real")
 def test_missing_test_service_fails_instead_of_skipping_in_ci(tmp_path: Path) -> None:
     result = run_sample(tmp_path, "-k", "not defect and not another_skip", CI="true")

@@ -65,6 +65,7 @@ def test_benchmark_postgres_server_has_durability_settings_enabled(own_postgres:
         assert show_setting(connection, "listen_addresses") == "127.0.0.1"
 
 
+@pytest.mark.slow
 def test_shared_postgres_server_creates_and_drops_an_empty_database_per_test(
     postgres: PostgresServer, database: str
 ) -> None:
@@ -211,6 +212,7 @@ def test_setup_as_root_installs_apt_packages_without_starting_services(
     assert policy.read_text() == existing_policy
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-pooler")
 def test_pgbouncer_in_transaction_mode_does_not_preserve_session_settings(
     table_url: str, postgres: PostgresServer

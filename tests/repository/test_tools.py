@@ -178,6 +178,7 @@ CREATE OR REPLACE FUNCTION {schema}.inner_1(a int) RETURNS int AS $$ DELETE FROM
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("state-writes-in-lifecycle", "tooling-can-fail")
 def test_statements_that_write_delivery_state_are_refused_outside_lifecycle(tmp_path: Path) -> None:
     write(tmp_path, "src/redrive/ledger/sql/a.sql", STATE_SQL)
@@ -254,6 +255,7 @@ def test_importing_redrive_loads_no_heavy_dependencies() -> None:
     assert code == 0, output
 
 
+@pytest.mark.slow
 @pytest.mark.promise("import-slim", "tooling-can-fail")
 @pytest.mark.parametrize("module", ["rich", "sqlalchemy", "http.client", "sqlite3"])
 @pytest.mark.full_except("http.client")
@@ -358,6 +360,7 @@ def mutant(
     return MUTANT.format(name=name, find=find, replace=replace, test=test, quick=str(quick).lower())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tooling-can-fail")
 def test_guarantee_coverage_lint_counts_direct_inherited_and_imported_pytest_markers(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutant()))
@@ -396,6 +399,7 @@ def test_guarantee_coverage_lint_fails_if_listed_guarantees_and_pytest_markers_d
     assert expected in output
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tooling-can-fail")
 def test_tenancy_test_that_leaves_make_test_fails_the_check(tmp_path: Path) -> None:
     tests = """
@@ -413,12 +417,14 @@ def test_links_and_sessions_of_the_previous_release_are_revoked(): pass
     assert (code, re.findall(r"test_y.py::(\w+)", output)) == (1, ["test_slow", "test_full_case"]), output
 
 
+@pytest.mark.slow
 def test_alone_mark_that_no_stage_would_find_fails_the_check(tmp_path: Path) -> None:
     tests = 'ALONE = getattr(pytest.mark, "alone")\n@ALONE\ndef test_hidden(): pass\n'
     code, output = run("check_promises.py", small_tree(tmp_path, tests=tests))
     assert (code, "test_hidden" in output) == (1, True), output
 
 
+@pytest.mark.slow
 def test_guarantee_coverage_lint_fails_if_no_guarantees_are_listed(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=""))
     assert code == 1, output
@@ -499,6 +505,7 @@ def test_mutation_runner_reports_a_mutant_as_not_run_if_its_test_is_skipped_for_
     assert re.search(r"Redis: 1 .*\n.* mutants \(1\)", run("not_run.py", tmp_path / "reports")[1])
 
 
+@pytest.mark.slow
 def test_mutation_runner_fails_when_there_are_no_mutants(tmp_path: Path) -> None:
     assert run("run_mutants.py", "--root", small_tree(tmp_path))[0] == 1
 

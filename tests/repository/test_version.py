@@ -7,6 +7,7 @@ import subprocess
 import tomllib
 from pathlib import Path
 
+import pytest
 from packaging.version import Version
 
 from redrive import __version__
@@ -47,6 +48,7 @@ def test_the_changelog_lists_exactly_the_releases() -> None:
     assert headings[::-1] == [(release["version"], release["date"]) for release in RELEASES]
 
 
+@pytest.mark.slow
 def test_commit_listed_for_each_release_contains_that_version_number() -> None:
     for release in RELEASES:
         assert re.fullmatch(r"[0-9a-f]{40}", release["commit"])

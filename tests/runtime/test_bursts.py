@@ -54,6 +54,7 @@ def assert_stays(monkeypatch: pytest.MonkeyPatch) -> Callable[[asyncio.Task[Any]
     return check
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
 def test_burst_worker_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:

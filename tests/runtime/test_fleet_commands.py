@@ -17,6 +17,8 @@ from redrive import Redrive, __version__
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.stats.fleet import SILENT_US
 
+pytestmark = pytest.mark.slow
+
 DAY_US = 86_400_000_000
 
 
@@ -47,7 +49,6 @@ def enqueue(key: str, *flags: str, handler: str = "work", payload: str = "1") ->
     return delivery_id
 
 
-@pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
 def test_burst_worker_exits_0_and_prints_when_the_next_job_is_due(ledger: str, tmp_path: Path) -> None:

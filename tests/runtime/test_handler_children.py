@@ -53,6 +53,7 @@ def test_handler_that_terminates_its_own_subprocess_does_not_stop_the_worker(tmp
     assert (result.returncode, result.stdout.splitlines()) == (0, ["-15 1 2 -15 7"] * 2), result.stderr
 
 
+@pytest.mark.slow
 def test_run_restores_the_signal_handlers_of_its_caller(tmp_path: Path) -> None:
     program = (
         "import signal; from redrive import Redrive\n"

@@ -178,6 +178,7 @@ def test_invalid_hook_functions_are_rejected_at_registration(app):
             register(function)
 
 
+@pytest.mark.slow
 @both_ledgers
 @pytest.mark.promise("hooks-keep-outcomes")
 def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
@@ -200,6 +201,7 @@ def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
     assert states(app) == {"dead": 2, "delivered": 2}
 
 
+@pytest.mark.slow
 @both_ledgers
 def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, caplog):
     monkeypatch.setattr(hook_runner, "GRACE_S", 0.01)
@@ -227,6 +229,7 @@ def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, capl
     assert (2,) in [record.args for record in caplog.records if record.name == "redrive.hooks"]
 
 
+@pytest.mark.slow
 def test_remaining_dead_letter_hooks_run_after_one_times_out(app, monkeypatch):
     monkeypatch.setattr(hook_runner, "TIMEOUT_S", 0.01)
     notifications = asyncio.Queue()
@@ -241,6 +244,7 @@ def test_remaining_dead_letter_hooks_run_after_one_times_out(app, monkeypatch):
     assert notifications.qsize() == 1
 
 
+@pytest.mark.slow
 def test_workers_sharing_a_process_report_each_dead_letter_once(app, tmp_path):
     own_dead_letters, other_dead_letters = [], []
     with create_app(f"sqlite:///{tmp_path}/other.db") as other_app:
@@ -290,6 +294,7 @@ def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog, m
     assert not caplog.records
 
 
+@pytest.mark.slow
 def test_worker_still_enqueues_scheduled_jobs_for_handlers_that_it_is_configured_not_to_run(tmp_path):
     now, runs = 1_800_000_030_000_000, []
     with Redrive(f"sqlite:///{tmp_path}/l.db", clock=lambda: now) as app:

@@ -21,6 +21,8 @@ from redrive import UNIQUE, ConfigError, Context, JobFailed, Policy, Redrive, Sn
 from redrive.ledger.integrity.verify import verify
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.slow
+
 SHOP = """
 import fcntl, os, re, subprocess, time
 from pathlib import Path
@@ -97,7 +99,6 @@ def enqueue(app: Redrive, handler: str, action: str) -> str:
     return app.enqueue(handler, action, key=UNIQUE).delivery_id
 
 
-@pytest.mark.slow
 @pytest.mark.promise("isolated-job")
 @pytest.mark.full_except("sqlite-cli")
 @pytest.mark.parametrize("kind", WORKERS)
@@ -156,7 +157,6 @@ def test_worker_refuses_isolated_handlers_if_a_subprocess_cannot_import_the_appl
     assert raised.value.param == "isolate"
 
 
-@pytest.mark.slow
 def test_job_uses_no_attempt_when_the_subprocess_meant_to_run_it_fails_to_start(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/ledger.db", worker=WorkerSettings(solo_app="missing:app")) as app:
         app.init()
@@ -167,7 +167,6 @@ def test_job_uses_no_attempt_when_the_subprocess_meant_to_run_it_fails_to_start(
     assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
 
 
-@pytest.mark.slow
 def test_test_sandbox_runs_isolated_handlers_in_a_child_process_and_keeps_mocks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -58,6 +58,7 @@ def register_worker(app: Redrive, *pools: str) -> None:
     asyncio.run(app.ledger.register_worker("-".join(("wrk", *pools)), routes, pools=pools))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pool-selection")
 @pytest.mark.full_except("sqlite")
 def test_worker_runs_only_its_pools_and_all_of_them_by_default(app: Redrive, started: Started) -> None:
@@ -117,6 +118,7 @@ def test_each_tenants_jobs_start_in_priority_order_across_tasks(app: Redrive, st
         assert priorities == sorted(priorities)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pool-priority")
 @pytest.mark.full_except("sqlite")
 def test_one_tenants_priority_starves_no_other_tenant_task_or_pool(app: Redrive, started: Started) -> None:
@@ -132,6 +134,7 @@ def test_one_tenants_priority_starves_no_other_tenant_task_or_pool(app: Redrive,
     assert set(started[-8:]) == {("export", "noisy", 3)}
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_tenants_at_the_same_priority_take_turns(app: Redrive, started: Started) -> None:
     enqueue(app, 40, "export", tenant="noisy")
@@ -140,6 +143,7 @@ def test_tenants_at_the_same_priority_take_turns(app: Redrive, started: Started)
     assert [tenant for _, tenant, _ in started[:12]].count("quiet") == 4
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_paused_task_does_not_block_lower_priorities(app: Redrive, started: Started) -> None:
     enqueue(app, 8, "export", 0, tenant="a")

@@ -73,6 +73,7 @@ def test_api_stores_options_and_audits_reads_of_metadata(tmp_path: Path) -> None
         assert scenario.desk.ask("SELECT count(*) FROM @audit WHERE action = 'delivery.metadata_viewed'") == [(1,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("asyncpg")
 def test_options_commit_with_the_callers_transaction(postgres: PostgresServer, driver: str) -> None:

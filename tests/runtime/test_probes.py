@@ -99,6 +99,7 @@ def pod(tmp_path: Path) -> Iterator[Pod]:
         yield Pod(tmp_path, stack)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-probes")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.full_except("worker")

@@ -17,6 +17,8 @@ from redrive import UNIQUE, ConfigError, Redrive, WorkerSettings
 from redrive.config.settings import load
 from redrive.ledger.integrity.verify import verify
 
+pytestmark = pytest.mark.slow
+
 SHOP = """
 import fcntl, os, subprocess, time
 from pathlib import Path

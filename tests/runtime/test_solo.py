@@ -32,6 +32,8 @@ from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.settings import WorkerSettings
 
+pytestmark = pytest.mark.slow
+
 TASKS = """
 import asyncio, os, signal
 from redrive import Policy, Redrive
@@ -240,7 +242,6 @@ def _write_unguarded_script(shop: Shop, end: str) -> Path:
     return shop.folder / "tops"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("script_tail", UNGUARDED.values(), ids=UNGUARDED)
 @pytest.mark.parametrize("launch_args", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
@@ -398,7 +399,6 @@ def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_wo
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "this worker and the lost one"
 
 
-@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_no_isolated_process_starts_until_the_paused_handler_is_resumed(shop: Shop) -> None:
     shop.enqueue([{"n": 1, "s": 0}])

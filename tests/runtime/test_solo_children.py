@@ -114,6 +114,7 @@ def test_no_job_subprocess_is_started_while_an_existing_one_is_idle(rig: Rig) ->
     assert children.started == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("children-as-they-are-needed")
 def test_job_subprocesses_that_exit_normally_after_running_jobs_can_be_started_again_without_limit(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
@@ -125,6 +126,7 @@ def test_job_subprocesses_that_exit_normally_after_running_jobs_can_be_started_a
     assert children.started == 3 * MAX_START_FAILURES
 
 
+@pytest.mark.slow
 @pytest.mark.promise("children-as-they-are-needed")
 @pytest.mark.parametrize("script", [DIES, "begin(); os.kill(os.getpid(), 9)"])
 def test_subprocess_killed_by_its_job_does_not_count_as_a_subprocess_startup_failure(rig: Rig, script: str) -> None:
@@ -288,6 +290,7 @@ def test_app_object_is_located_in_the_module_that_defines_it_and_not_one_that_im
     assert locate_app(object()) is None
 
 
+@pytest.mark.slow
 @pytest.mark.promise("children-find-the-application")
 def test_app_is_located_by_file_for_a_script_and_by_name_for_python_m(tmp_path: Path) -> None:
     text = (

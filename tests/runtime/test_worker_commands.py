@@ -30,6 +30,8 @@ from tests.support.cli_rig import (
 )
 from tests.support.wording import mentions
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path) -> Path:
@@ -69,7 +71,6 @@ def ledger_verifies(folder: Path) -> bool:
     return call("verify", cwd=folder).code == 0
 
 
-@pytest.mark.slow
 @pytest.mark.promise("cli-commands", "cli-up-tells")
 def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     enqueue(folder, "work", "1", "a")
@@ -85,7 +86,6 @@ def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     assert call("up", "--until-idle", "-q", cwd=folder).err == ""
 
 
-@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.full_except("15")

@@ -123,6 +123,7 @@ def test_application_logs_appear_once_with_the_delivery_id(app, tmp_path, form, 
             assert line.endswith(f"Z {level} {logger}: {job.delivery_id}: {message}")
 
 
+@pytest.mark.slow
 def test_a_custom_log_format_is_kept_and_can_use_the_delivery_id(app, tmp_path):
     setup = """
 from redrive.logs import ContextFilter

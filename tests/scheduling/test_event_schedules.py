@@ -16,6 +16,7 @@ def stuck_schedules(app, tenant=None):
     return [(blocker.tenant, blocker.name) for blocker in blockers if blocker.code == "schedule_stuck"]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saas):
     endpoint, _ = (saas.acme.create(saas.hooks.url(path)) for path in ("/jobs", "/other"))
@@ -41,6 +42,7 @@ def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saa
     assert json.loads(body).keys() == {"days", "due"}
 
 
+@pytest.mark.slow
 def test_tenants_schedules_are_isolated_and_keep_a_run_that_reaches_nobody(saas):
     schedules = saas.app.tenant_schedules
     acme = saas.acme.create(saas.hooks.url("/acme"))

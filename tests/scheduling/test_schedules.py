@@ -95,6 +95,7 @@ def test_each_due_time_creates_one_job_keyed_by_its_scheduled_time(harness: Sche
     assert keys == [f"report:2027-01-15T{hour:02}:00Z" for hour in (9, 10, 11)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-once")
 @pytest.mark.full_except("sqlite")
 def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarness) -> None:
@@ -649,6 +650,7 @@ def test_run_that_was_waiting_before_a_pause_runs_after_it(harness: ScheduleHarn
     assert harness.rows() == ["09:00 run", "10:00 run", "11:00 paused", "12:00 paused"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-every-due-time")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")

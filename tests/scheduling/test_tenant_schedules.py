@@ -117,6 +117,7 @@ def test_catch_up_and_overlap_rules_apply(shop: Shop) -> None:
     assert (shop.decisions("latest"), shop.decisions("serial")) == (["superseded", "run", "run"], ["run", "run"])
 
 
+@pytest.mark.slow
 def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop: Shop) -> None:
     schedules = shop.app.tenant_schedules
     for _ in range(2):
@@ -143,6 +144,7 @@ def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop
         shop.decisions()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tenant-schedule")
 @pytest.mark.full_except("sqlite")
 def test_concurrent_workers_enqueue_a_burst_once_and_in_batches(shop: Shop) -> None:
@@ -183,6 +185,7 @@ def test_an_expired_claim_neither_loses_nor_repeats_a_run(shop: Shop) -> None:
     assert shop.app.tenant_schedules.get("digest").next_at == START + 16 * HOUR
 
 
+@pytest.mark.slow
 @pytest.mark.promise("scheduled-middleware")
 def test_middleware_changes_scheduled_runs_and_a_rejection_delays_only_that_run(shop: Shop) -> None:
     app, rejected, enqueued = shop.app, {"acme", "default"}, []
@@ -271,6 +274,7 @@ def test_clock_repair_rewinds_schedules_without_repeating_a_run(tmp_path: Path) 
         assert app.ledger.read_sync(tenant_schedules.next_wakeup_at) == START + 3 * HOUR
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tenant-scope")
 def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/ledger.db"

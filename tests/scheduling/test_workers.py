@@ -60,6 +60,7 @@ def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None
     assert due_times == ["2026-08-22T00:00Z", "2026-08-23T00:00Z"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-survives-kills")
 @pytest.mark.parametrize(
     ("kind", "point"), [("sqlite", "enqueue.before_commit"), ("postgres", "enqueue.after_commit")], ids=str
@@ -84,6 +85,7 @@ def test_a_worker_killed_while_it_starts_a_run_neither_loses_nor_repeats_it(
     assert line[13:17] == ":00Z"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-commands")
 def test_cli_can_list_and_trigger_schedules_and_show_their_history(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

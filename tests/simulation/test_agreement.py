@@ -144,6 +144,7 @@ def beat_on_the_loop(heartbeat: Heartbeat) -> None:
     asyncio.get_running_loop().call_later(heartbeat.next_delay(), beat)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "policy"),
     [

@@ -28,6 +28,7 @@ def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
     assert [path.name for path in Path().iterdir()] == ["mine.toml"]
 
 
+@pytest.mark.slow
 def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     manual = MANUAL.read_text()
     assert ok("simulate", "outage", "--fleet", "warm").out in manual

@@ -252,6 +252,7 @@ def test_handler_can_suspend_its_whole_destination_for_a_delay_after_which_the_r
     assert min(gaps(first_claim_times)) > 0
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres-4-after")
 @pytest.mark.parametrize("offset_s", [-0.02, 0.02], ids=["before", "after"])
 def test_job_due_near_the_end_of_another_destinations_block_starts_on_time(fleet, offset_s):

@@ -112,6 +112,7 @@ def test_the_circuit_breaker_preserves_retry_budgets_during_an_outage() -> None:
     assert protected.drain_us / SECOND == pytest.approx(30 + 60 + 120 + 240, abs=10)
 
 
+@pytest.mark.slow
 def test_429_without_retry_after_slows_the_workers_down() -> None:
     burst = ("arrivals.count = 1000", 'destination.quota = "10/s"')
     adaptive, fixed = run(*burst), run(*burst, 'limits.rate = "1000/s"')
@@ -160,6 +161,7 @@ def test_built_in_scenarios_account_for_every_delivery(name: str) -> None:
     assert updates[-1] == (scenario.deliveries * len(results),) * 2
 
 
+@pytest.mark.slow
 def test_endless_throttling_stops_at_the_attempt_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "MAX_RUN_ATTEMPTS", 100)
     with pytest.raises(InvalidInput) as raised:

@@ -36,6 +36,7 @@ def lost(faults, policy):
     return [fault for fault in faults if not all(succeeds(fault, policy, jitter) for jitter in (float, lambda: 1.0))]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tune-keeps-recoveries")
 def test_advice_does_not_trade_the_recoveries_of_two_outages_for_a_small_saving():
     recovery, recovered = fortnight(hopeless=0.001)
@@ -86,6 +87,7 @@ def test_thin_history_still_reports_a_policy_that_does_not_survive_the_outage():
     assert "Keep" not in advice.summary
 
 
+@pytest.mark.slow
 def test_advice_restores_a_budget_that_was_lowered_below_the_observed_recoveries():
     recovery, recovered = fortnight(hopeless=0.001)
     lowered = replace(WEBHOOKS, max_attempts=5, cap="320s")

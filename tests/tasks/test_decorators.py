@@ -76,6 +76,7 @@ async def keyword_only(user: UUID, notify=False, *, session):
     return describe(session, user, notify)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("task-injected-arguments")
 def test_enqueue_does_not_demand_an_argument_that_a_decorator_supplies():
     app = Redrive()

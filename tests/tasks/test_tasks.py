@@ -76,6 +76,7 @@ def box(app, tmp_path):
         yield box
 
 
+@pytest.mark.slow
 def test_task_arguments_are_deserialized_to_their_annotated_types(app, box):
     values = [ID, date(2026, 1, 2), datetime.now(UTC), timedelta(days=400), Decimal("0.10"), Currency.EUR, b"\xff\x00"]
     values += [Line(Decimal(1)), Order(orderId=ID, lines=[Line(Decimal("9.90"))]), 2**70]
@@ -143,6 +144,7 @@ def test_task_accepts_positional_keyword_and_variadic_parameters(app, box):
     assert calls == {1: (2, (), None, {}), 2: (3, (ID,), "k", {"rest": Decimal(1), "self": Decimal(2)})}
 
 
+@pytest.mark.slow
 def test_each_enqueue_creates_a_new_job_unless_it_has_an_idempotency_key(app, box):
     task, received = recorder(app, int)
     keyed = task.using(key=ID).using(delay="5m")
@@ -168,6 +170,7 @@ def test_a_task_is_enqueued_in_the_callers_transaction(app, box, tmp_path):
     assert [work.payload for work in box.deliveries()] == [{"value": 1}]
 
 
+@pytest.mark.slow
 def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_field(app, box):
     task, received = recorder(app, Order)
     order = {"order_id": str(ID), "lines": []}
@@ -189,6 +192,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
         assert "hunter2" not in history
 
 
+@pytest.mark.slow
 def test_task_called_directly_receives_the_current_context_if_there_is_one(app, box):
     results = []
 

@@ -100,6 +100,7 @@ def test_data_that_resembles_a_tag_is_stored_and_restored_unchanged(data):
     assert round_trip(Any, [data, ID]) == [data, ID]
 
 
+@pytest.mark.slow
 def test_tags_are_stored_beside_plain_json_and_survive_a_worker():
     app = Redrive()
     calls = []

@@ -19,6 +19,8 @@ from redrive.domain import identity
 from redrive.testing.checker import RULES, CheckerReport, check
 from redrive.testing.evidence import EffectsLog, ProducerLog, read_lines
 
+pytestmark = pytest.mark.slow
+
 EVENTS = {"ok": 2, "flaky": 2, "bad": 1, "hang": 1, "down": 1, "limited": 1}
 JOBS = {"plain": 1, "again": 1, "refused": 1, "ledgered": 1}
 MAX_ATTEMPTS = 3

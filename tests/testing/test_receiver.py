@@ -60,6 +60,7 @@ def post(
         connection.close()
 
 
+@pytest.mark.slow
 def test_mock_receiver_returns_its_configured_responses_in_order_and_logs_each_request(tmp_path: Path) -> None:
     answers = [
         {"status": 503},
@@ -97,6 +98,7 @@ def test_mock_receiver_returns_its_configured_responses_in_order_and_logs_each_r
     assert [request["at_us"] for request in requests] == sorted(request["at_us"] for request in requests)
 
 
+@pytest.mark.slow
 def test_request_is_logged_before_the_response(tmp_path: Path) -> None:
     with Receiver(tmp_path) as receiver:
         for n in range(1, 51):
@@ -104,6 +106,7 @@ def test_request_is_logged_before_the_response(tmp_path: Path) -> None:
             assert len(receiver.requests()) == n
 
 
+@pytest.mark.slow
 def test_log_is_fsynced_before_the_response(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each fsync that covers a line returns before that line's request is answered."""
     calls = tmp_path / "calls"
@@ -124,6 +127,7 @@ def test_log_is_fsynced_before_the_response(tmp_path: Path, monkeypatch: pytest.
             assert synced == receiver.log.stat().st_size
 
 
+@pytest.mark.slow
 def test_signatures_are_verified(tmp_path: Path) -> None:
     with Receiver(tmp_path / "a", secrets=[generate_secret(), SECRET]) as receiver:
         post(receiver, "/", "dlv_a")
@@ -168,6 +172,7 @@ def test_mock_receiver_rejects_an_invalid_response_script(entry: dict[str, Any])
         ResponseScript({"/hook": entry})
 
 
+@pytest.mark.slow
 def test_restarted_receiver_resumes_counting_after_a_partial_log_line(tmp_path: Path) -> None:
     receiver = Receiver(tmp_path, script={"/": {"answers": [{"status": 500}, {"status": 200}]}})
     with receiver:
@@ -185,6 +190,7 @@ def test_restarted_receiver_resumes_counting_after_a_partial_log_line(tmp_path: 
         assert [request["n"] for request in read_log(receiver.log)] == [1, 2]
 
 
+@pytest.mark.slow
 def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys, time\n"
@@ -199,6 +205,7 @@ def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     until(lambda: not alive(pid), 20)
 
 
+@pytest.mark.slow
 def test_mock_receiver_rejects_requests_with_ambiguous_http_framing(tmp_path: Path) -> None:
     bad = {
         b"POST / HTTP/1.1\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n{}": 400,

@@ -12,6 +12,8 @@ from redrive import Context, Permanent, Redrive, Retry
 from redrive.domain.policy import JOBS
 from redrive.testing import Sandbox, UnexpectedDeadLetters
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ["pytester"]
 
 
@@ -63,7 +65,6 @@ def test_async_test_can_run_sandbox_jobs_in_its_own_event_loop() -> None:
     assert len(calls) == 3
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sandbox-runs-the-engine")
 def test_dead_letter_fails_the_test_with_the_handlers_exception() -> None:
     app, calls = application()
@@ -92,7 +93,6 @@ def test_assert_enqueued_matches_by_fields_and_lists_jobs_on_a_miss() -> None:
                 sandbox.assert_enqueued("welcome", **mismatch)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("sandbox-tells-what-was-accepted")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_assert_enqueued_sees_jobs_in_an_open_transaction(kind: str, request: pytest.FixtureRequest) -> None:

@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextvars
 
+import pytest
+
 from redrive import Redrive
 from redrive.testing import Sandbox
+
+pytestmark = pytest.mark.slow
 
 
 def test_drains_and_results_of_all_sandboxes_use_one_event_loop():

@@ -11,6 +11,8 @@ from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock, Sandbox, UnexpectedDeadLetters
 
+pytestmark = pytest.mark.slow
+
 START = datetime(2026, 3, 2, 0, 30, tzinfo=UTC)
 
 
@@ -59,7 +61,6 @@ def test_period_reports_dead_letters(sandbox):
     assert sandbox.app.schedules.list()[0].paused_at is not None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("rate", "last_run"), [("1/m", "02 00:32"), ("5/s", "02 00:30")])
 def test_drain_finishes_a_replay_at_its_rate(sandbox, runs, rate, last_run):
     for key in range(3):

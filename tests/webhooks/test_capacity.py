@@ -130,6 +130,7 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("webhook-slots")
 def test_concurrent_requests_to_one_hanging_destination_are_capped_at_the_workers_job_concurrency(url: str) -> None:
     async def main() -> None:

@@ -63,6 +63,7 @@ def test_standard_webhooks_libraries_verify_symmetric_and_asymmetric_signatures(
     assert (process.stdout, process.returncode) == ("verified\n", 0), process.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-official")
 def test_standard_webhooks_asymmetric_signature_verifies_only_for_its_endpoint() -> None:
     private, public = generate_keypair()

@@ -84,6 +84,7 @@ def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(t
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("slow-destinations-leave-room")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_path: Path, kind: str) -> None:

@@ -26,6 +26,8 @@ from redrive.ledger.postgres.listen import Listener
 from redrive.recovery.preview import Selection
 from redrive.worker.heartbeat import Heartbeat
 
+pytestmark = pytest.mark.slow
+
 SETTLING_S = 2.0
 """Seconds for the last reports and plans after a job."""
 COUNTED_S = 60.0

@@ -481,6 +481,7 @@ print("done", flush=True)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-sync-in-threads")
 def test_stuck_thread_does_not_keep_the_process_alive_after_shutdown(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:

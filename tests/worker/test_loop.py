@@ -263,6 +263,7 @@ app.close()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("duplicates-none-without-faults", "ledger-many-processes")
 def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:

@@ -29,6 +29,7 @@ def location_of(text: str, function: str) -> str:
     return f"shop.py:{number} in {function}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "database_kind"),
     [

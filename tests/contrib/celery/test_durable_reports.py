@@ -103,6 +103,7 @@ def broken_broker(site: Site) -> Iterator[socket.socket]:
         yield server
 
 
+@pytest.mark.slow
 @every_broker
 @pytest.mark.promise("celery-shutdown-keeps-failures")
 def test_failure_is_in_the_broker_at_once_and_another_worker_stores_it_after_the_outage(site: Site) -> None:
@@ -222,6 +223,7 @@ def test_batch_of_a_lost_importer_is_imported_by_the_next(site: Site, monkeypatc
     until(lambda: site.stored_ids() == ["a", "b", "c"])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("celery-shutdown-keeps-failures")
 @pytest.mark.parametrize("site", ["redis", RABBITMQ], indirect=True)
 def test_failed_commits_return_the_report_without_reaching_a_delivery_limit(site: Site) -> None:
@@ -244,6 +246,7 @@ def test_failed_commits_return_the_report_without_reaching_a_delivery_limit(site
     assert site.stored_ids() == ["task-1"]
 
 
+@pytest.mark.slow
 @every_broker
 @pytest.mark.promise("celery-unstorable-kept")
 def test_unstorable_reports_are_kept_and_reported_and_block_no_other(
@@ -282,6 +285,7 @@ def test_broker_gets_the_arguments_unchanged_and_the_error_message_only_on_reque
     assert decode(decode_result(body).payload).body == report.body
 
 
+@pytest.mark.slow
 @pytest.mark.promise("celery-replay-needs-evidence")
 def test_replayed_task_is_not_silent_while_another_importer_holds_its_result(
     site: Site, monkeypatch: pytest.MonkeyPatch

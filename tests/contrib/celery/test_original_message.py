@@ -36,6 +36,7 @@ def send_bytes(shop: Shop, body: bytes, content_type: str, headers: dict[str, An
         Producer(connection).publish(body, content_type=content_type, headers=headers, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("celery-original-message")
 @pytest.mark.parametrize("broker", ["redis_url", pytest.param("rabbitmq_url", marks=pytest.mark.full)])
 def test_encrypted_task_stays_encrypted_and_is_replayed_as_it_arrived(

@@ -14,6 +14,8 @@ from tests.support.pages import ROOT, examples
 
 from redrive.ledger.postgres.connect import PostgresUrl
 
+pytestmark = pytest.mark.slow
+
 GROUPS = "from django.contrib.auth.models import Group; print(*sorted(group.name for group in Group.objects.all()))"
 NEXT_RELEASE = """
 from redrive.ledger import migrate
@@ -90,7 +92,6 @@ def test_worker_processes_discover_tasks_and_select_queues(project: Project, dja
     assert project.shell(GROUPS) == "email isolated typed"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("host", ["db.test", "/run/postgresql", "::1"], ids=["name", "socket", "ipv6"])
 @pytest.mark.full_except("socket")
 def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str) -> None:

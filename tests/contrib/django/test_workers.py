@@ -132,6 +132,7 @@ def site(tmp_path: Path, database: str, django6: str) -> Iterator[Site]:
         yield Site(project, app, stack)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("django-interrupted-tasks")
 @pytest.mark.parametrize("ending", ["killed", "drained"])
 @pytest.mark.full_except("killed")

@@ -19,8 +19,9 @@ from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.errors import ResultUnavailable
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @row("`task_prerun`, `task_postrun`, a custom `Task.__call__`")
 def test_middleware_runs_a_task_in_a_flask_context(app, box, calls):
     import flask

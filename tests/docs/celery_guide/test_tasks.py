@@ -20,6 +20,8 @@ from tests.docs.celery_guide.rows import row, run_due_jobs, state
 from redrive import Context, NoOp, PayloadInvalid, Permanent, Policy, Redrive, Retry, WorkerSettings, current_context
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.slow
+
 ONCE = Policy(max_attempts=1)
 
 
@@ -72,7 +74,6 @@ def test_an_object_needs_an_annotation(app, box, record):
     assert types.enqueue(("a", b"b"), ("a", b"b")).result() == ["list", "tuple"]
 
 
-@pytest.mark.slow
 @row("Messages do not expire by default")
 @row("`expires=600`")
 def test_pending_job_expires_at_its_maximum_age(app, box, record, calls):

@@ -12,6 +12,8 @@ from tests.support.cli_rig import ok
 from redrive import Context, Policy, Redrive, Retry
 from redrive.testing import Clock
 
+pytestmark = pytest.mark.slow
+
 
 @row("`chain`, `link`")
 def test_retried_task_enqueues_the_next_job_once(app, box, record, calls):

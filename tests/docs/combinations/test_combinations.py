@@ -43,7 +43,7 @@ QUICK_CELLS = {
     ("debounce", "callback"),
     ("debounce", "delay"),
 }
-"""The cells whose first case runs on SQLite in ``make test``."""
+"""The cells whose first case runs on SQLite in CI."""
 
 
 def read_tables():
@@ -160,6 +160,7 @@ def observe(scenario, options, operation):
     return option.result(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "kind", "options", "operation", "word"), list(cases()), indirect=["scenario"])
 def test_cell(scenario, options, operation, word):
     assert observe(scenario, list(map(copy, options)), operation) == word

@@ -214,6 +214,7 @@ def test_worker_internal_errors_count_as_one_attempt_only_after_twenty_in_a_row(
     assert bench.state(job.seq).deferrals == 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full_except("sqlite", "postgres")
 def test_shutdown_interruptions_never_count_as_attempts(bench: Bench) -> None:

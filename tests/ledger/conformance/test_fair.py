@@ -71,6 +71,7 @@ def test_round_robin_continues_from_the_previous_claim(queue: QueueHarness, size
     assert max(counts) - min(counts) <= 1 + size // 5
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("postgres")
 def test_tenant_with_many_destinations_does_not_starve_a_tenant_with_one(queue: QueueHarness) -> None:
@@ -253,6 +254,7 @@ def test_not_yet_due_jobs_enqueued_by_an_older_version_do_not_block_due_jobs(
 # --- what older releases accepted
 
 
+@pytest.mark.slow
 def test_jobs_enqueued_by_an_older_version_share_a_single_turn_in_the_tenant_round_robin(queue: QueueHarness) -> None:
     old = queue.add(30, tenant="a", destination="x") + queue.add(30, tenant="b", destination="y")
     queue.change_state(old, share=0)
@@ -376,6 +378,7 @@ def test_retry_backlog_of_one_handler_does_not_crowd_out_new_jobs_of_another(que
         assert lane_counts(queue, queue.take(LaneDemand(6, 1, 1), routes=[("a", 1), ("b", 1)])) == {0: 6, 1: 1, 2: 1}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("limit", [{"rate": "10/s", "burst": 1}, {"concurrency": 3}, {"rate": "100/s", "burst": 10}])
 @pytest.mark.full_except("sqlite-limit0")
@@ -399,6 +402,7 @@ def test_retries_and_replays_do_not_crowd_out_new_jobs_at_a_rate_or_concurrency_
 # --- between handlers
 
 
+@pytest.mark.slow
 @pytest.mark.promise("handlers-take-turns")
 @pytest.mark.parametrize("limited", [False, True])
 @pytest.mark.parametrize("idle", [0, 5])

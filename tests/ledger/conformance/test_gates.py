@@ -118,6 +118,7 @@ def test_next_poll_time_is_when_the_earliest_blocked_delivery_can_start(queue: Q
     assert queue.claim().look_at == START + 30 * SECOND
 
 
+@pytest.mark.slow
 @pytest.mark.promise("blocked-flows-parked")
 def test_large_paused_backlog_does_not_keep_other_jobs_from_being_claimed(queue: QueueHarness) -> None:
     """500 paused tenants and a paused destination with a big backlog, and a few others."""

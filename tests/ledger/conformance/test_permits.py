@@ -157,6 +157,7 @@ def test_concurrency_slot_rows_of_finished_leases_do_not_accumulate(queue: Queue
     assert count <= 15
 
 
+@pytest.mark.slow
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-1")

@@ -51,6 +51,7 @@ def test_expired_jobs_for_one_destination_do_not_prevent_claiming_the_tenants_ot
     assert sum(len(queue.claim(claim_size).leases) for _ in range(4)) == claim_size
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
 @pytest.mark.full_except("1")
@@ -66,6 +67,7 @@ def test_row_locks_on_one_destinations_jobs_do_not_prevent_claiming_the_tenants_
         holder.rollback()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("postgres")
 def test_destinations_of_many_tenants_are_served_round_robin(queue: QueueHarness) -> None:

@@ -27,6 +27,8 @@ from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings
 from redrive.worker.settings import WorkerSettings
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
@@ -48,7 +50,6 @@ def accept(app: Redrive, method: str, key: Any, conn: Any = None) -> Any:
 # --- races ----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("enqueue")
@@ -291,7 +292,6 @@ def test_batch_statement_cost_is_linear_in_batch_size(url: str) -> None:
     assert count(url, "redrive.delivery") == 600
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-coalesced")
 def test_enqueues_from_many_threads_are_batched_into_fewer_queries(url: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app, ThreadPoolExecutor(40) as threads:

@@ -42,6 +42,7 @@ def url(postgres: PostgresServer) -> Iterator[str]:
         yield ledger_url
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-round-trip")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Session")
@@ -72,6 +73,7 @@ def engine_url(url: str, driver: str) -> str:
     return url.replace("postgresql://", f"postgresql+{driver}://")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-checked")
 def test_autocommit_without_a_transaction_is_refused(url: str) -> None:
     async def asynchronous(app: Any) -> None:
@@ -143,6 +145,7 @@ def test_sync_and_async_methods_require_a_matching_connection(url: str, driver: 
         drive(driver, main(app))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-checked")
 def test_non_connection_objects_are_rejected(url: str) -> None:
     async def asynchronous(app: Any, non_connections: list[Any]) -> None:
@@ -200,6 +203,7 @@ def assert_created_then_duplicate(app: Any, conn: Any) -> None:
     assert not app.publish("a.b", "{}", event_id="%s", connection=conn).created
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-commits")
 @pytest.mark.parametrize(
     "options",
@@ -224,6 +228,7 @@ def test_enqueue_works_on_a_callers_psycopg_connection_with_custom_options_and_i
         assert count(url, "redrive.delivery") == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-commits")
 def test_enqueue_works_on_asyncpg_without_a_statement_cache_and_on_streaming_sqlalchemy(url: str) -> None:
     async def asynchronous(app: Any) -> None:
@@ -281,6 +286,7 @@ def transactional_handler(url: str, driver: str, after_close: Any) -> Any:
     return asynchronous if driver in ASYNC else sync
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
@@ -300,6 +306,7 @@ def test_handler_writes_and_job_completion_commit_together_or_not_at_all(url: st
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("driver", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
 @pytest.mark.full_except("psycopg")

@@ -49,6 +49,7 @@ def random_value(rng: random.Random, depth: int = 0) -> Any:
             return {some_text(rng): random_value(rng, depth + 1) for _ in range(rng.randrange(6))}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-identity")
 def test_sql_canonical_json_matches_python_for_random_values(sql: Sql) -> None:
     rng = random.Random(3)

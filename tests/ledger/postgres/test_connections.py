@@ -21,7 +21,7 @@ from redrive.ledger.opening import create
 from redrive.ledger.postgres import connections
 from redrive.ledger.postgres.ledger import PostgresLedger
 
-pytestmark = pytest.mark.promise("postgres-idle-connections")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("postgres-idle-connections")]
 OTHERS = "datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
 
 
@@ -56,7 +56,6 @@ async def poll(ledger, worker):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("notify", ["on", "off"])
 def test_an_idle_worker_holds_one_connection(admin, database, notify):
     with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger:
@@ -115,7 +114,6 @@ def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, 
         until(lambda: count_connections(admin) == 1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("notify", ["on", "off"])
 def test_a_busy_worker_shares_its_connection_when_the_server_refuses_more(postgres, admin, database, notify):
     with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger, postgres.connect() as superuser_conn:

@@ -26,6 +26,8 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings
 
+pytestmark = pytest.mark.slow
+
 TABLES = ("mine", "delivery", "delivery_state", "identity", "event", "repeat", "repeat_count", "rejection")
 
 
@@ -46,7 +48,6 @@ def add_destination(app: Redrive) -> None:
     app.destinations.add("a", DestinationSettings("http://127.0.0.1:9/", allow_http=True, policy=HOOK_POLICY))
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-commits")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Connection")
@@ -218,7 +219,6 @@ def test_enqueue_raises_busy_if_the_same_key_was_committed_after_the_callers_tra
         assert_verified(app)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-caller-checked")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Connection")

@@ -17,6 +17,8 @@ from tests.support.reads_support import START, LedgerHarness
 from redrive.domain.gates import GateKind
 from redrive.domain.units import HOUR
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("z", "m", "a")
 
 

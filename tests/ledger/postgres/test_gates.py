@@ -15,6 +15,8 @@ from redrive.domain import identity
 from redrive.domain.delivery import QueueStage
 from redrive.domain.gates import GateKind
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def queue(database: str) -> Iterator[QueueHarness]:
@@ -22,7 +24,6 @@ def queue(database: str) -> Iterator[QueueHarness]:
         yield QueueHarness(harness)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("gates-are-judged-under-their-lock")
 @pytest.mark.parametrize(
     "assignments",

@@ -22,6 +22,8 @@ from redrive.ledger.postgres import coalesce
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.worker.settings import WorkerSettings
 
+pytestmark = pytest.mark.slow
+
 JOB = [("job", 1)]
 LEASE_US = 30_000_000
 
@@ -179,7 +181,6 @@ def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypat
         asyncio.run(main())
 
 
-@pytest.mark.slow
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(

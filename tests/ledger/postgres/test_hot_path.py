@@ -34,10 +34,11 @@ from redrive.ledger.postgres.listen import Listener
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.tx import Tx
 
+pytestmark = pytest.mark.slow
+
 FUNCTIONS = ("accept_2", "publish_2", "reserve_3", "close_2", "extend_3", "look_2")
 
 
-@pytest.mark.slow
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.parametrize("tenants", ["aaa", "aab"], ids=["one-tenant", "two-tenants"])
 def test_claim_skips_rows_locked_by_another_transaction(database: str, tenants: str) -> None:
@@ -182,7 +183,6 @@ def session_settings(tx: PsycopgTx) -> dict[str, str]:
     return {name: tx.conn.execute(f"SHOW {name}").fetchall()[0][0] for name in names}
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-limits")
 @pytest.mark.parametrize("pooled", ["off", "on"])
 def test_sessions_set_timeouts_and_synchronous_commit(database: str, pooled: str) -> None:

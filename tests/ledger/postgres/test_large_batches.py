@@ -13,7 +13,7 @@ from redrive import UNIQUE, JobSpec, Redrive
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
 from redrive.producer.large_batch import LARGE_BATCH
 
-pytestmark = pytest.mark.promise("postgres-large-batches")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("postgres-large-batches")]
 
 
 @pytest.fixture

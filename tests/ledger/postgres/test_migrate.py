@@ -116,6 +116,7 @@ def test_creating_the_ledger_schema_applies_every_migration_and_is_idempotent(
     assert (environment, created) == (ENVIRONMENT, True)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-url")
 def test_objects_are_created_only_in_the_schema_named_by_the_url(database: str) -> None:
     opening.create(f"{database}?schema=other_1", ENVIRONMENT)
@@ -173,6 +174,7 @@ def test_schema_containing_unrelated_objects_is_refused_and_left_unchanged(
         query(database, "DROP SCHEMA redrive CASCADE")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_a_schema_that_is_missing_is_not_made_by_opening_it(database: str) -> None:
     for action in (assert_opens, opening.pending_migrations):
@@ -223,6 +225,7 @@ def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: s
     assert opening.create(role, ENVIRONMENT) == list(ALL), "the grant is what was missing"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
     database: str, role: str, monkeypatch: pytest.MonkeyPatch
@@ -271,6 +274,7 @@ def test_a_server_that_is_too_old_is_refused(database: str, monkeypatch: pytest.
 # --- steps
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_migration_preserves_existing_rows(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
@@ -383,6 +387,7 @@ def patch_release(monkeypatch: pytest.MonkeyPatch, version: str, marker: str) ->
     monkeypatch.setattr(install, "functions", lambda: (base, other_functions + MARKER_FUNCTION % marker))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-functions")
 def test_migrate_updates_changed_functions_without_a_migration(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -435,6 +440,7 @@ def test_older_version_does_not_overwrite_sql_functions_installed_by_a_newer_one
     assert query(database, "SELECT redrive.told()") == [("new",)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-functions")
 def test_older_patch_version_does_not_overwrite_sql_functions_that_a_newer_version_also_uses(
     database: str, role: str, monkeypatch: pytest.MonkeyPatch
@@ -452,6 +458,7 @@ def test_older_patch_version_does_not_overwrite_sql_functions_that_a_newer_versi
     assert query(database, "SELECT redrive.told()") == [("shared",)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-functions")
 def test_every_sql_function_passes_postgres_body_validation(database: str) -> None:
     opening.create(database, ENVIRONMENT)
@@ -499,6 +506,7 @@ def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
     assert dump(postgres, database) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-old-worker-leaves")
 def test_running_worker_is_affected_only_by_breaking_migrations(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)

@@ -22,7 +22,7 @@ from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import install, migrate
 from redrive.ledger.postgres.migration_file import divide, split_statements
 
-pytestmark = pytest.mark.promise("online-migrations")
+pytestmark = [pytest.mark.slow, pytest.mark.promise("online-migrations")]
 
 ENVIRONMENT = "development"
 ALL = migrate.migrations()
@@ -133,7 +133,6 @@ def run_script_step_by_step(url: str, migrations: tuple[SchemaMigration, ...]) -
     return problems
 
 
-@pytest.mark.slow
 def test_no_migration_scans_or_rewrites_a_table_or_takes_an_unplanned_lock(database: str) -> None:
     create_at(database, FIRST_RELEASED_VERSION)
     assert run_script_step_by_step(database, ALL) == {}
@@ -153,7 +152,6 @@ def test_migrations_that_would_block_the_application_are_detected(database: str,
     assert list(problems.values()) == [{"worker"}, {"event"}, {"attempt"}, {"delivery_state"}]
 
 
-@pytest.mark.slow
 def test_upgrade_interrupted_after_every_step_resumes_and_ends_like_a_new_ledger(
     postgres: PostgresServer, database: str
 ) -> None:
@@ -180,7 +178,6 @@ def test_upgrade_interrupted_after_every_step_resumes_and_ends_like_a_new_ledger
     postgres.drop_database(name)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("tables", [("event", "delivery_state"), ("delivery_state", "event")], ids="-".join)
 def test_migration_yields_to_a_transaction_that_uses_its_tables_in_either_order(
     database: str, upgrade: Callable[..., None], tables: tuple[str, str]
@@ -210,7 +207,6 @@ def test_index_is_built_beside_writers_and_rebuilt_after_a_kill(database: str, u
     assert query(database, validity) == [(True,)]
 
 
-@pytest.mark.slow
 def test_migration_continues_beside_the_index_build_of_a_killed_one(
     database: str, upgrade: Callable[..., None]
 ) -> None:
@@ -235,7 +231,6 @@ def test_index_build_that_times_out_names_the_transaction_it_waits_for(
         opening.create(database, ENVIRONMENT)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("pooled", [False, True], ids=["direct", "pgbouncer"])
 def test_second_migrator_waits_for_an_index_build_and_finds_nothing_to_do(
     postgres: PostgresServer, database: str, upgrade: Callable[..., None], pooled: bool
@@ -252,7 +247,6 @@ def test_second_migrator_waits_for_an_index_build_and_finds_nothing_to_do(
         assert query(url, "SHOW statement_timeout") == query(url, "SHOW lock_timeout") == [("0",)]
 
 
-@pytest.mark.slow
 def test_printed_script_does_nothing_after_a_failed_step_even_if_errors_are_ignored(
     postgres: PostgresServer, database: str, upgrade: Callable[..., None]
 ) -> None:
@@ -263,7 +257,6 @@ def test_printed_script_does_nothing_after_a_failed_step_even_if_errors_are_igno
     assert dump(postgres, database) == before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["script", "command"])
 @pytest.mark.parametrize("grantor", ["owner", "administrator"])
 def test_tables_that_an_administrator_adds_get_the_default_privileges_in_use(
@@ -290,7 +283,6 @@ def test_tables_that_an_administrator_adds_get_the_default_privileges_in_use(
     query(database, f"DROP OWNED BY {owner}, {worker} CASCADE; DROP ROLE {owner}, {worker}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("tables", ["ALL TABLES", "TABLES IN SCHEMA redrive", "TABLE redrive.event"])
 def test_published_ledger_is_migrated_only_on_request(
     postgres: PostgresServer, database: str, upgrade: Callable[..., None], tables: str

@@ -62,6 +62,7 @@ def has_due_work(queue: QueueHarness, route: Any = JOB) -> bool:
     return due_at is not None and due_at <= queue.desk.now
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @pytest.mark.full_except("throttled")
 def test_300_throttled_tenants_add_few_page_reads_to_other_webhooks(database: str, limit: str) -> None:
@@ -134,6 +135,7 @@ def test_finished_attempt_passes_its_permit_to_a_parked_delivery(queue: QueueHar
     assert claimed.limited == {lease.seq}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["unblock", "finish", "finish-from-old-snapshot"])
 def test_change_that_overlaps_with_parking_is_not_lost(database: str, change: str) -> None:
     finish = """UPDATE redrive.delivery_state SET disposition = 2, leased_by = NULL, leased_until = NULL,
@@ -160,6 +162,7 @@ def test_destination_that_leaves_a_paused_credential_is_woken(queue: QueueHarnes
     assert queue.take(routes=[WEBHOOK])
 
 
+@pytest.mark.slow
 def test_rate_token_rewrites_a_few_rows_of_a_large_backlog(queue: QueueHarness) -> None:
     (first,) = throttle(queue, "rate", depth=1200)
     queue.desk.now = OPENS_AT

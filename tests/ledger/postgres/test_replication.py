@@ -94,6 +94,7 @@ def test_check_warns_about_an_asynchronous_standby(pair: Pair) -> None:
     assert "pg_monitor" in check(unprivileged)["replication"]["advice"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("check-replication")
 def test_sequences_behind_their_tables_are_reported_with_the_fix(database: str) -> None:
     with Redrive(database) as app, psycopg.connect(database, autocommit=True) as admin:

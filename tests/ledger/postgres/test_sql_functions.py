@@ -17,6 +17,8 @@ from redrive import Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain import identity
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def ledger(database: str) -> Iterator[Ledger]:

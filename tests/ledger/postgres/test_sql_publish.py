@@ -35,6 +35,7 @@ def empty_ledger(postgres: PostgresServer) -> Iterator[Ledger]:
     postgres.drop_database(name)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-functions")
 def test_sql_republish_of_an_event_creates_no_deliveries_for_destinations_added_later(ledger: Ledger) -> None:
     first, second = subscribe(ledger, "a", "order.*"), subscribe(ledger, "b", "order.paid", "**")
@@ -61,6 +62,7 @@ def test_sql_republish_of_an_event_creates_no_deliveries_for_destinations_added_
     assert report.ok, report.problems
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-functions")
 def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
     body, at = b'{"b": 1,\n "a": 1, "a": 2}', datetime(1969, 12, 31, 23, 59, 59, 999999, tzinfo=UTC)
@@ -81,6 +83,7 @@ def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-functions")
 def test_sql_publish_many_reports_each_event_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
     subscribe(ledger, "a", "order.*")
@@ -189,6 +192,7 @@ def test_documented_signature_matches_the_function(empty_ledger: Ledger, name: s
     assert block[2] == result
 
 
+@pytest.mark.slow
 def test_first_documented_example_works_on_a_new_ledger(database: str) -> None:
     example = re.findall(r"```sql\n(BEGIN;.*?COMMIT;)\n```", PAGE.read_text("utf-8"), re.DOTALL)[0]
     with Redrive(database, environment="shop") as app:

@@ -297,6 +297,7 @@ def test_key_lookups_avoid_table_scans_whatever_the_planner_statistics(
         assert state in FEW or not partial, f"{name} looks through {partial}"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
 @pytest.mark.full_except("grown")
@@ -364,6 +365,7 @@ BITMAPS = {"outstanding", "reap_ages", "reap_leases"}
 """What may read all that has run out at once where statistics say that it is little: it is to be read anyway."""
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
 def test_worker_statements_use_indexes_on_large_tables_without_planner_settings(
@@ -418,6 +420,7 @@ def explain_query(conn: psycopg.Connection[Any], build_statement: Any) -> list[d
     return list(nodes(plans[0]["Plan"]))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
 def test_searches_use_the_expected_index_whatever_the_planner_statistics(
@@ -441,6 +444,7 @@ def test_searches_use_the_expected_index_whatever_the_planner_statistics(
             )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
 def test_open_dead_letters_are_found_and_counted_by_their_indexes(
@@ -496,6 +500,7 @@ def capture_plans(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]
         conn.remove_notice_handler(notice)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
 def test_sql_functions_avoid_table_scans_whatever_the_planner_statistics(
@@ -588,6 +593,7 @@ def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str
     assert len(plans) < 10, "one flow needs no round robin"
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("grown")
 def test_queue_depth_count_uses_the_waiting_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
@@ -605,6 +611,7 @@ def test_queue_depth_count_uses_the_waiting_indexes(
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a count sorts"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
 def test_idle_poll_reads_only_the_first_entries_of_two_indexes(

@@ -30,6 +30,8 @@ from redrive.ledger.tables import policies
 from redrive.queues import database as database_queue
 from redrive.queues.database import DatabaseMechanism
 
+pytestmark = pytest.mark.slow
+
 MANY_ROUTES = (*((f"idle{number}", 1) for number in range(49)), JOB)
 PAGE_READS = """
     SELECT sum(pg_stat_get_xact_blocks_fetched(oid))::int FROM pg_class
@@ -146,7 +148,6 @@ def test_claim_skips_a_locked_job_when_each_tenant_has_only_one(traffic: Traffic
     assert traffic.finish(traffic.claim()) == [locked]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("excluded", [("job", "slow"), ("job/tenant", "noisy")], ids=["destination", "tenant"])
 def test_claim_can_exclude_one_destination_and_still_return_another_tenants_only_job(
     traffic: Traffic, excluded: tuple[str, str]
@@ -165,7 +166,6 @@ def test_backlog_of_another_handler_does_not_keep_a_new_job_from_being_claimed(t
     assert traffic.finish(traffic.claim()) == [seq]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("paused", [0, 100], ids=["plain", "behind-a-paused-tenant"])
 def test_long_running_transaction_at_most_doubles_buffer_reads_per_job(
     traffic: Traffic, request: pytest.FixtureRequest, paused: int
@@ -187,7 +187,6 @@ def test_long_running_transaction_at_most_doubles_buffer_reads_per_job(
         assert len(traffic.claim().leases) == 10
 
 
-@pytest.mark.slow
 def test_job_committed_a_minute_after_enqueue_is_claimed_at_once_if_no_other_transaction_blocks_vacuum(
     traffic: Traffic,
 ) -> None:
@@ -196,7 +195,6 @@ def test_job_committed_a_minute_after_enqueue_is_claimed_at_once_if_no_other_tra
     assert len(traffic.claim().leases) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("old_snapshot")
 def test_job_committed_a_second_after_enqueue_is_claimed_at_once_while_a_transaction_blocks_vacuum(
     traffic: Traffic,
@@ -219,7 +217,6 @@ def test_job_committed_a_minute_after_enqueue_waits_for_a_full_scan_while_a_tran
     assert len(traffic.claim().leases) == 1
 
 
-@pytest.mark.slow
 def test_claim_rescans_the_queue_from_the_start_after_reconnecting_under_an_old_snapshot(
     traffic: Traffic, old_snapshot: psycopg.Connection[Any]
 ) -> None:
@@ -232,7 +229,6 @@ def test_claim_rescans_the_queue_from_the_start_after_reconnecting_under_an_old_
     assert len(traffic.claim().leases) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("old_snapshot")
 def test_retry_is_claimed_when_due_under_an_old_snapshot(traffic: Traffic) -> None:
     traffic.run_history()

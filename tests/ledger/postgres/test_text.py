@@ -75,6 +75,7 @@ def call_on_both(apps: tuple[Redrive, Redrive], method: str, *arguments: Any, **
     return sqlite_result
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-same-text")
 def test_sqlite_and_postgres_store_text_identically(both_apps: tuple[Redrive, Redrive]) -> None:
     for n, text in enumerate(TEXTS):

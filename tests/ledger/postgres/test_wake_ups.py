@@ -55,6 +55,7 @@ def take_senders(listener: Connection) -> list[int]:
         return [notification.pid for notification in takewhile(lambda n: n.payload != "end", notifications)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 def test_overlapping_transactions_each_notify_when_they_commit(app: Redrive, listener: Connection) -> None:
     with psycopg.connect(app.url) as first, psycopg.connect(app.url) as second:
@@ -65,6 +66,7 @@ def test_overlapping_transactions_each_notify_when_they_commit(app: Redrive, lis
             assert take_senders(listener) == [conn.info.backend_pid]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 def test_only_a_burst_of_the_applications_commits_carries_a_notification(app: Redrive, listener: Connection) -> None:
     with psycopg.connect(app.url) as conn:
@@ -77,6 +79,7 @@ def test_only_a_burst_of_the_applications_commits_carries_a_notification(app: Re
             assert take_senders(listener) == [conn.info.backend_pid] * allowed
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 @pytest.mark.parametrize("isolation", ["READ COMMITTED", "REPEATABLE READ"])
 def test_transaction_beyond_the_burst_is_announced_after_its_commit(
@@ -122,6 +125,7 @@ def test_watch_notifies_only_when_a_transaction_ends_and_gives_up_on_a_long_one(
         assert watch.delay_s() is None
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 @pytest.mark.parametrize("parameters", [{"pooled": "on"}, {}], ids=["configured", "detected"])
 def test_worker_behind_a_pooler_is_woken_through_the_listen_address(
@@ -149,6 +153,7 @@ def test_worker_behind_a_pooler_is_woken_through_the_listen_address(
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-notify-hint")
 @pytest.mark.parametrize("listener_state", ["idle", "lent", "lost"])
 def test_listening_worker_finds_a_job_that_was_not_announced(
@@ -181,6 +186,7 @@ def test_listening_worker_finds_a_job_that_was_not_announced(
         asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_check_reports_whether_notifications_reach_the_listen_address(
     app: Redrive, postgres: PostgresServer, pooler: PgBouncer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

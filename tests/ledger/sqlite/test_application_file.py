@@ -73,6 +73,7 @@ def test_ledger_shares_a_file_and_transactions_with_application_tables(app: Redr
     assert app.operations.verify().ok
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-beside-tables")
 def test_application_collations_and_user_version_are_left_alone(app: Redrive, shop: Path) -> None:
     """Its marks, and what only it can read, are its own affair; in a file that redrive has made, too."""
@@ -150,6 +151,7 @@ def test_printed_migration_sql_works_in_a_sqlite_file_with_application_tables(sh
         assert app.operations.verify().ok
 
 
+@pytest.mark.slow
 def test_only_the_init_command_creates_ledger_tables_in_an_application_database(
     shop: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,6 +16,8 @@ from tests.support.services.postgres import PostgresServer
 from redrive import Redrive
 from redrive.ledger.integrity.verify import verify
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -36,7 +38,6 @@ def delivery_counts(ledger: str) -> tuple[int, int]:
     return status["accepted"]["count"], status["dispositions"]["delivered"]["count"]
 
 
-@pytest.mark.slow
 @pytest.mark.promise("backup")
 def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Path) -> None:
     ok("init")
@@ -123,7 +124,6 @@ def test_backup_of_a_corrupt_ledger_fails(folder: Path, with_app_tables: bool) -
     assert not list(folder.glob("*copy*"))
 
 
-@pytest.mark.slow
 @pytest.mark.promise("backup")
 def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str, postgres: PostgresServer) -> None:
     with Redrive(database) as app:

@@ -201,6 +201,7 @@ def test_an_enqueue_on_a_full_disk_is_refused_whole_and_works_later(subject: Sql
     assert [lease.payload_hash for lease in reserve(subject)] == [item.payload_hash for item in big]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("attempt-not-written-not-sent", "ledger-full")
 def test_claim_on_a_full_disk_uses_no_attempt(subject: SqliteSubject) -> None:
     """Nothing is handed out whose attempt could not be written."""

@@ -56,6 +56,7 @@ def insert_worker(folder: Path, version: str, seen_ago_s: float = 1, stopped: bo
         conn.commit()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("migrations")
 def test_a_new_file_becomes_a_ledger_and_doing_it_again_changes_nothing(tmp_path: Path) -> None:
     steps = create(url(tmp_path), ENVIRONMENT)
@@ -66,6 +67,7 @@ def test_a_new_file_becomes_a_ledger_and_doing_it_again_changes_nothing(tmp_path
     assert dump(tmp_path) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("migrations")
 def test_applied_migrations_are_recorded(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
@@ -114,6 +116,7 @@ def test_ledger_with_a_newer_additive_migration_still_works(tmp_path: Path, monk
     assert dump(tmp_path) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("migrations")
 def test_migration_edited_after_it_was_applied_is_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     create(url(tmp_path), ENVIRONMENT)
@@ -346,6 +349,7 @@ def test_only_a_standalone_comment_marks_a_migration_as_breaking() -> None:
     assert not SchemaMigration(3, "x", "-- this is not breaking anything\nSELECT '-- breaking';\n").breaking
 
 
+@pytest.mark.slow
 def test_ledger_can_share_a_file_with_a_django_json_field(tmp_path: Path) -> None:
     path = tmp_path / "ledger.db"
     with closing(sqlite3.connect(path, isolation_level=None)) as conn:

@@ -97,6 +97,7 @@ def test_a_file_that_is_missing_is_not_made_by_opening_it(tmp_path: Path) -> Non
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_an_empty_file_needs_init(tmp_path: Path) -> None:
     (tmp_path / "ledger.db").touch()
     with pytest.raises(LedgerVersion) as caught:
@@ -141,6 +142,7 @@ def test_a_url_that_names_no_file_is_refused(bad: str) -> None:
     assert caught.value.param == "ledger"
 
 
+@pytest.mark.slow
 def test_sqlite_file_names_may_contain_spaces_percent_signs_hashes_and_unicode(tmp_path: Path) -> None:
     for name in ("a b.db", "per%cent.db", "a#b.db", "ünïcode.db"):
         quoted = name.replace("%", "%25")
@@ -156,6 +158,7 @@ def short_busy_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connecting, "BUSY_TIMEOUT_S", 0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-locked")
 @pytest.mark.usefixtures("short_busy_timeout")
 def test_locked_ledger_raises_busy_and_works_once_unlocked(tmp_path: Path) -> None:
@@ -211,6 +214,7 @@ def run_unprivileged(command: str, folder: Path) -> dict[str, str | None]:
     return response
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-read-only")
 @pytest.mark.parametrize(("file_mode", "folder_mode"), [(0o444, 0o555), (0o666, 0o555), (0o444, 0o777)])
 @pytest.mark.full_except("292-365")
@@ -242,12 +246,14 @@ def test_a_folder_that_cannot_be_written_gets_no_ledger(plain_folder: Path) -> N
     assert list(plain_folder.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_ledger_in_a_directory_without_permissions_raises_ledger_read_only(plain_folder: Path) -> None:
     create(url(plain_folder), ENVIRONMENT)
     plain_folder.chmod(0o000)
     assert run_unprivileged("open", plain_folder)["code"] == LedgerReadOnly.code
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-shared-by-group")
 def test_os_users_sharing_the_sqlite_file_through_a_group_can_both_checkpoint_the_wal(plain_folder: Path) -> None:
     """Without the superuser's rights there is one account only; what it makes is to be the group's all the same."""

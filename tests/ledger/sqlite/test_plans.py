@@ -132,6 +132,7 @@ SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
 """Tables of a few rows, or one: reading all of them is the plan."""
 
 
+@pytest.mark.slow
 @pytest.mark.promise("hot-path-plans")
 @pytest.mark.full_except("grown")
 def test_no_hot_path_query_scans_a_table_or_sorts(ledger_file: Path) -> None:
@@ -147,6 +148,7 @@ def test_no_hot_path_query_scans_a_table_or_sorts(ledger_file: Path) -> None:
             assert scan[2] == "delivery_state_leased", f"{name}: {step}"
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("grown")
 def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) -> None:
     names = [name for name in load_statements("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]

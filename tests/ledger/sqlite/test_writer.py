@@ -319,6 +319,7 @@ def test_blocked_checkpoint_is_retried_at_the_next_commit(
     assert checkpoints
 
 
+@pytest.mark.slow
 def test_checkpointed_wal_is_not_checkpointed_again_just_because_its_file_is_still_large(
     subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -340,6 +341,7 @@ def test_checkpointed_wal_is_not_checkpointed_again_just_because_its_file_is_sti
     assert commit(64) == 0
 
 
+@pytest.mark.slow
 def test_wal_is_checkpointed_and_reused(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 64 * 1024)
     wal = subject.path.with_name(subject.path.name + "-wal")

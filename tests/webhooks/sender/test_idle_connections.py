@@ -112,6 +112,7 @@ async def open_traffic(
         await server.wait_closed()
 
 
+@pytest.mark.slow
 @both_loops
 @pytest.mark.parametrize(("announced", "handshakes"), [(60, 5), (None, 6)])
 def test_webhook_every_five_seconds_needs_at_most_one_handshake_in_fifty(run, tls, announced, handshakes):

@@ -79,6 +79,7 @@ def test_every_failpoint_has_a_description_and_an_expected_state() -> None:
     assert {kind for _, kind in RUNS} == {WEBHOOK, JOB}
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "budget-survives-process-death",
     "duplicates-bounded",

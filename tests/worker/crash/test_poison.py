@@ -12,6 +12,7 @@ BUDGET = 3
 CRASH_MODES = [("kill", KILLED), ("exit", 3), ("segv", -signal.SIGSEGV)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "budget-survives-process-death", "budget-poison-handler", "verify-after-kill", "contract-on-postgresql"
 )

@@ -37,6 +37,8 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost, translate
 from redrive.testing.receiver import Receiver
 
+pytestmark = pytest.mark.slow
+
 When = Literal["before", "after"]
 T = TypeVar("T")
 JOBS = 3
@@ -134,7 +136,6 @@ def test_consistency_check_reports_jobs_marked_delivered_without_running_and_job
     assert report.counts["acknowledged"] == report.counts["deliveries"] == JOBS + 1
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-ambiguous-commit")
 @before_and_after
 @pytest.mark.full_except("before")
@@ -192,7 +193,6 @@ def test_reconnected_worker_waits_for_its_claim_still_running_on_the_server(cut:
         assert len(claim.result(10)) == JOBS
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-ambiguous-commit")
 @before_and_after
 @pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_2"), (RETRYABLE, "COMMIT")])
@@ -333,7 +333,6 @@ def test_starting_a_sweep_is_safe_to_retry_after_a_lost_connection_only_if_given
     notes.engine.dispose()
 
 
-@pytest.mark.slow
 @pytest.mark.promise("postgres-enqueue-lost-answer")
 @before_and_after
 @pytest.mark.full_except("before")
