@@ -70,6 +70,11 @@ def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Fu
     return matches
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Start the longest file first, so that a parallel run does not end with one busy process."""
+    items.sort(key=lambda case: not case.nodeid.startswith("tests/runtime/test_duties.py"))
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Show a failure of a parallel run at once, because its summary can be an hour away."""
     if report.failed and hasattr(report, "node"):
