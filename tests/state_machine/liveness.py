@@ -31,7 +31,7 @@ EVENT_TYPES = ("order.paid", "order.shipped", "user.created")
 LIMITS = ({"rate": "1/h"}, {"rate": "1/h", "burst": 3}, {"rate": "1/s"}, {"concurrency": 1}, {"concurrency": 2})
 WAITS_S = (3, 12)
 """The lengths of timed pauses and of Retry-After."""
-MAX_STEPS = 500
+MAX_STEPS = 1000
 MAX_IDLE_S = 20
 """Longer than any wait, and shorter than a lease or the minute after which claims check a draining flow anyway."""
 
