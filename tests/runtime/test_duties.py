@@ -25,6 +25,8 @@ from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.worker import maintenance
 from redrive.worker.duties import Duties, Duty
 
+pytestmark = pytest.mark.slow
+
 
 def run_until(scene, is_done, work):
     """Run ``work(stop)``, a process that never exits by itself, until ``is_done()``."""
@@ -106,7 +108,6 @@ def scene(request, url):
         yield scene
 
 
-@pytest.mark.slow
 @pytest.mark.promise("worker-duties")
 @pytest.mark.parametrize("kind", DutyKind, ids=lambda kind: kind.name.lower())
 @pytest.mark.parametrize(
@@ -153,7 +154,6 @@ def scale_from_zero(scene):
     raise AssertionError("the fleet never scales to zero")
 
 
-@pytest.mark.slow
 @pytest.mark.promise("worker-duties")
 def test_fleet_that_scales_to_zero_finishes_a_slow_replay_at_its_rate(scene):
     app = scene.open()
@@ -165,7 +165,6 @@ def test_fleet_that_scales_to_zero_finishes_a_slow_replay_at_its_rate(scene):
     assert (view.state, view.delivered, round((view.ended_at - view.started_at) / 60e6)) == ("done", 5, 4)
 
 
-@pytest.mark.slow
 def test_blocked_replay_starts_no_worker_and_does_not_delay_other_tenants(scene):
     app = scene.open()
     scene.is_broken = True

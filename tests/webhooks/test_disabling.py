@@ -43,6 +43,8 @@ from redrive.ledger.limits import gates
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 from redrive.worker.settings import WorkerSettings
 
+pytestmark = pytest.mark.slow
+
 POLICY = Policy(max_attempts=7, base="1ms", cap="5ms")
 QUICK = WorkerSettings(slots=20, reap_s=0.05, drain_s=5, poll_s=0.2)
 
@@ -93,7 +95,6 @@ def work(app: Redrive, clock: ManualClock, after_s: float = 0) -> None:
 # --- blocks ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.full_except("sqlite-429", "postgres-429")
@@ -168,7 +169,6 @@ def test_ordinary_retry_delays_only_its_own_job(tmp_path: Path) -> None:
     app.close()
 
 
-@pytest.mark.slow
 @pytest.mark.promise("block-on-retry-after")
 def test_429_suspends_every_destination_that_shares_the_credential(tmp_path: Path) -> None:
     throttled: list[ReceivedRequest] = []
@@ -198,7 +198,6 @@ def test_429_suspends_every_destination_that_shares_the_credential(tmp_path: Pat
 RULES = BreakerRules(volume=5, share=0.8, open_us=HOUR, open_most_us=HOUR)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("breaker")
 @pytest.mark.full_except("sqlite")
 def test_breaker_opens_probes_with_one_delivery_and_closes(url: str) -> None:
@@ -264,7 +263,6 @@ def force_probe(app: Redrive, url: str) -> None:
     run_disabling(app)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("disabled-by-itself")
 @pytest.mark.full_except("sqlite")
 def test_successful_probe_reenables_a_disabled_destination(url: str) -> None:
@@ -393,7 +391,6 @@ class Crashed(RedriveError):
     code = "crashed"
 
 
-@pytest.mark.slow
 @pytest.mark.promise("disabled-told-once")
 def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
     """The event is out, and that it is out was never written."""
@@ -440,7 +437,6 @@ def test_full_queue_does_not_prevent_the_destination_disabled_event_or_health_pr
         assert app.destinations.get("gone").enabled
 
 
-@pytest.mark.slow
 @pytest.mark.promise("disabled-however-full")
 def test_disabled_destination_is_probed_even_if_publishing_the_disabled_event_fails(url: str) -> None:
     with app_with_receiver(url, lambda request, number: 410) as (app, receiver):
@@ -505,7 +501,6 @@ def test_manual_disable_stops_probing_an_auto_disabled_destination(url: str) -> 
         assert_verified(app)
 
 
-@pytest.mark.slow
 @pytest.mark.promise("disabled-taken-over")
 def test_probe_in_flight_does_not_undo_a_manual_disable(url: str) -> None:
     """It is answered with 200 after the operator has disabled the destination."""

@@ -248,6 +248,7 @@ def test_sensitive_response_header_is_masked_even_if_it_looks_like_a_secret_refe
     ]
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.text(max_size=12), st.text(max_size=12)), max_size=5))
 def test_accepted_header_never_contains_a_line_break(items: list[tuple[str, str]]) -> None:
     try:

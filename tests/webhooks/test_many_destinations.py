@@ -135,6 +135,7 @@ def test_cached_destinations_share_identical_status_mapping_retry_and_timeout_ob
         assert len({id(shared(compiled)) for compiled in loaded}) == 1
 
 
+@pytest.mark.slow
 def test_only_changed_destinations_and_schemas_are_compiled_again(registry: Registry) -> None:
     destinations = registry.app.destinations
     ids = registry.add(6)
@@ -239,6 +240,7 @@ def test_finding_which_destinations_share_a_credential_needs_no_query_even_for_u
     assert len(registry.ledger.threads) == 1
 
 
+@pytest.mark.slow
 def test_listing_destinations_uses_a_fixed_number_of_queries(registry: Registry) -> None:
     destinations = registry.app.destinations
     ids = registry.add(20, event_types=("b.*", "a.*"))

@@ -310,6 +310,7 @@ def test_every_response_gets_a_valid_outcome(
     assert (Flag.RESPONSE_TRUNCATED in outcome.flags) == truncated
 
 
+@pytest.mark.slow
 @pytest.mark.promise("unsent-exact")
 @given(tables, st.sampled_from(Phase), st.sampled_from(Fault), st.booleans(), st.text(max_size=10))
 def test_transport_failure_has_an_unknown_outcome_only_if_the_request_was_sent(
@@ -373,6 +374,7 @@ def test_excerpt_does_not_leak_an_address_split_by_truncation() -> None:
         assert "bob" not in (excerpt(body, 10) or "")
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=400), st.integers(1, 100))
 def test_response_excerpt_never_raises_on_arbitrary_bodies(body: bytes, cap: int) -> None:
     text = excerpt(body, cap)

@@ -42,6 +42,7 @@ def unsigned_settings(receiver: Receiver, path: str, **options: Any) -> Destinat
 # --- fan-out --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("publish-wildcards", "destination-registry")
 def test_events_go_to_the_tenants_destinations_whose_filters_match(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
@@ -95,6 +96,7 @@ def test_republished_event_is_not_sent_to_destinations_added_later(tmp_path: Pat
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-conflict")
 @pytest.mark.parametrize("change", ["payload", "type", "content type"])
 @pytest.mark.full_except("payload")
@@ -477,6 +479,7 @@ def test_destination_names_are_validated_and_unique_per_tenant(tmp_path: Path) -
             app.publish("order.paid", b"{", event_id=1)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("identity-destination-by-id")
 def test_changing_a_destination_url_keeps_its_delivery_ids(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):

@@ -162,6 +162,7 @@ def test_success_statuses_and_status_overrides_apply_per_destination(tmp_path: P
         assert only_202.enabled
 
 
+@pytest.mark.slow
 @pytest.mark.promise("receiver-duplicate")
 def test_duplicate_reported_by_the_receiver_is_counted(tmp_path: Path) -> None:
     def respond(request: ReceivedRequest, number: int) -> Reply:
@@ -316,6 +317,7 @@ def test_redirect_is_not_followed(tmp_path: Path, status: int) -> None:
 # --- ambiguity ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("unknown-after-write", "unknown-retry")
 @pytest.mark.parametrize(
     ("reply", "category"),
@@ -455,6 +457,7 @@ def test_status_line_decides_the_outcome_even_if_the_response_body_is_truncated(
         assert len(receiver.got) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("body-cap")
 def test_a_compressed_body_is_never_decoded(tmp_path: Path) -> None:
     """A bomb is bytes like any other, up to the cap; its head says 200."""

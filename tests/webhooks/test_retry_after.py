@@ -171,6 +171,7 @@ def test_http_date_formats_parse_to_the_same_delay(second: int, now_us: int) -> 
     assert parse_retry_after(asctime, now_us) == expected_us
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-after-grammar")
 @given(st.one_of(st.text(), st.binary()), st.integers())
 def test_parser_never_raises_and_returns_a_delay_in_range_for_any_input(value: str | bytes, now_us: int) -> None:
@@ -178,6 +179,7 @@ def test_parser_never_raises_and_returns_a_delay_in_range_for_any_input(value: s
     assert delay_us is None or 0 <= delay_us <= TEN_YEARS
 
 
+@pytest.mark.slow
 @given(
     st.from_regex(
         r"(Mon|Monday)[, ] ?[0-9]{1,2}[ -](Jan|Feb)[ -][0-9]{2,4} [0-9]{2}:[0-9]{2}:[0-9]{2} GMT",

@@ -223,6 +223,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("publish-schema")
 @given(st.one_of(json_values.map(lambda value: json.dumps(value).encode()), st.binary(max_size=60)))
 def test_validation_never_raises_on_arbitrary_payloads(payload: bytes) -> None:

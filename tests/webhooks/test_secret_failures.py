@@ -76,6 +76,7 @@ def test_webhook_is_not_sent_while_a_configured_credential_is_unavailable(
     assert receiver.connections == 0
 
 
+@pytest.mark.slow
 def test_diagnostic_commands_report_expired_signing_secrets(hooks: Rig) -> None:
     app, receiver = hooks
     env = {"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": app.environment}

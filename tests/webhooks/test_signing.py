@@ -271,6 +271,7 @@ def test_generated_keys_are_fresh_and_usable() -> None:
     verify(public, headers(Signer([private]).sign(ID, AT, b"x")), b"x", now=AT)
 
 
+@pytest.mark.slow
 @given(
     st.binary(max_size=200),
     st.integers(0, 253_402_300_799),

@@ -256,6 +256,7 @@ def test_url_error_states_the_reason(text: str, pattern: str) -> None:
 URLISH = st.text(alphabet="aZ09.:/?#[]@\\%-_ \t\n\x00é١xhtps", max_size=40)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("guard-url-parsing")
 @given(st.one_of(URLISH.map(lambda suffix: f"https://{suffix}"), URLISH, st.text(max_size=60)))
 def test_accepted_urls_parse_the_same_as_in_urlsplit(text: str) -> None:
@@ -311,6 +312,7 @@ def test_legacy_ipv4_notations_are_parsed(text: str, expected: str | None) -> No
     assert (None if address is None else str(address)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.promise("guard-url-parsing")
 @given(st.from_regex(r"(0x|0)?[0-9a-f]{1,11}(\.(0x|0)?[0-9a-f]{1,9}){0,4}", fullmatch=True))
 def test_inet_aton_agrees_with_the_c_library(text: str) -> None:

@@ -154,6 +154,7 @@ def test_invalid_event_filter_is_rejected(text: str) -> None:
 event_types = st.lists(st.from_regex(r"[a-z]{1,3}", fullmatch=True), min_size=1, max_size=4).map(".".join)
 
 
+@pytest.mark.slow
 @given(event_types, event_types)
 def test_event_filter_without_wildcards_matches_only_the_exact_type(one: str, other: str) -> None:
     assert EventFilter.parse(one).matches(other) == (one == other)
@@ -281,6 +282,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(json_values)
 def test_canonical_json_round_trips_and_is_stable(value: Any) -> None:
     raw = canonical_json(value)
@@ -396,6 +398,7 @@ def test_pathological_json_bodies_are_rejected_within_five_seconds(body: bytes) 
     assert datetime.now(UTC) - started < timedelta(seconds=5)
 
 
+@pytest.mark.slow
 @given(st.one_of(st.binary(max_size=60), st.text(max_size=60).map(lambda t: t.encode("utf-8", "surrogatepass"))))
 def test_arbitrary_bytes_either_parse_or_raise_payload_invalid(body: bytes) -> None:
     try:
@@ -545,6 +548,7 @@ def test_invalid_durations_are_rejected(value: Any) -> None:
     assert str(caught.value).isascii()
 
 
+@pytest.mark.slow
 @given(st.text(max_size=20) | st.floats() | st.integers() | st.timedeltas())
 def test_durations_are_in_range_or_refused(value: Any) -> None:
     try:

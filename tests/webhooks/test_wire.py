@@ -122,6 +122,7 @@ def test_payload_is_sent_with_its_content_type(tmp_path: Path, payload: Any, con
 # --- signatures -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-ed25519")
 def test_both_signature_schemes_verify_only_with_the_right_key_and_body(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -146,6 +147,7 @@ def test_both_signature_schemes_verify_only_with_the_right_key_and_body(
         assert not signature_is_valid(SECRET, tampered)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-rotation")
 def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

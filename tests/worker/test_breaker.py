@@ -117,6 +117,7 @@ def test_jobs_completed_in_the_handlers_transaction_close_the_circuit_breaker(tm
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("breaker-counts-answers")
 def test_exception_after_the_handler_commits_its_success_does_not_trip_the_breaker(tmp_path: Path) -> None:
     with make_breaker_app(tmp_path, BreakerRules(volume=5, share=0.1)) as app:

@@ -79,6 +79,7 @@ def locked(url: str) -> Iterator[Any]:
         yield conn
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-not-forgotten", "worker-held-loop")
 def test_claimed_leases_survive_a_handler_that_blocks_the_event_loop(url: str, clock: LeaseClock) -> None:
     """The next claim is on its way when the first job begins, and that one holds the loop for three leases."""

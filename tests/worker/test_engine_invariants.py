@@ -387,6 +387,7 @@ def test_confirm_callback_that_checks_for_side_effects_is_subject_to_the_handler
         assert attempt_outcomes(app, delivery_id) == [("unknown", "handler_error"), ("retryable", "confirm_failed")]
 
 
+@pytest.mark.slow
 def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path) -> None:
     clock = ManualClock()
     with rig(tmp_path, lambda request, number: 502, clock=clock) as (app, receiver):

@@ -119,6 +119,7 @@ def test_nothing_is_sent_while_the_attempt_cannot_be_written(tmp_path: Path, err
 # --- a restart refunds nothing (contract 2.2) ------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("budget-survives-restart")
 def test_retry_budget_is_shared_across_worker_restarts(tmp_path: Path) -> None:
     """Each deploy executes once and is replaced, by an application that knows nothing but the ledger."""
@@ -187,6 +188,7 @@ def test_handler_cannot_trigger_worker_internal_outcomes_by_returning_or_raising
 # --- signatures and bodies -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-fresh-timestamp")
 def test_each_attempt_is_signed_at_its_own_time_under_the_same_id(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -142,6 +142,7 @@ def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-outcomes-kept")
 def test_repeated_failure_to_store_outcomes_logs_one_error(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with make_app(tmp_path) as app:

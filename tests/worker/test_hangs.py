@@ -93,6 +93,7 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Monk
         yield HangRig(app, monkeypatch)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-hung-handler")
 @pytest.mark.parametrize(
     ("rig", "tenants"),

@@ -89,6 +89,7 @@ class Fleet:
             assert min(self.until) > max(map(self.lost_by, self.hearts))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-outage")
 @given(
     phases=st.lists(st.floats(0.01, 1), min_size=1, max_size=5),
@@ -116,6 +117,7 @@ def test_live_workers_keep_their_leases_after_an_outage_of_any_length(
         assert all(map(fleet.proves_loss, fleet.hearts)), "and what lost workers left behind is"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-clock-forward")
 @given(
     phases=st.lists(st.floats(0.01, 1), min_size=1, max_size=5),
@@ -139,6 +141,7 @@ def test_ledger_clock_jumping_forward_does_not_expire_live_leases(
         assert all(map(fleet.proves_loss, fleet.hearts)), "and what lost workers left behind is"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-outage", "worker-clock-forward")
 @given(
     phases=st.lists(st.floats(0.01, 1), min_size=1, max_size=5),

@@ -76,6 +76,7 @@ def test_context_describes_the_attempt_and_is_stable_while_it_runs(tmp_path: Pat
         assert (view.tenant, view.scope, view.destination, view.key) == ("acme", "shop-7", "crm", "k")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-scope")
 def test_job_context_has_default_tenant_scope_and_destination(tmp_path: Path) -> None:
     calls: list[Any] = []

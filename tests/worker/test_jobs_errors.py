@@ -69,6 +69,7 @@ def test_the_class_of_an_exception_is_kept_and_its_message_is_not(
     assert b"4111111111111111" not in (tmp_path / "ledger.db").read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-error-class", "effect-judged", "earlier-programs")
 def test_cli_views_show_the_exception_class_and_possible_side_effects(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

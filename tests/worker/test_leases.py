@@ -84,6 +84,7 @@ def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Pat
         assert query(app, "SELECT flags FROM attempt") == [(0,)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-heartbeat")
 def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path, clock: LeaseClock) -> None:
     """Heartbeats have a thread of their own: what blocks the loop for three leases does not cost the others theirs."""

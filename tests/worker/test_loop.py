@@ -77,6 +77,7 @@ def test_concurrency_never_exceeds_the_slot_count(tmp_path: Path, kind: str) -> 
     assert (running, peak) == (0, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-claims-free-slots")
 def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
@@ -102,6 +103,7 @@ def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path, mo
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-slow-does-not-block")
 def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
     release = asyncio.Event()
@@ -130,6 +132,7 @@ def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claim-order")
 def test_a_backlog_of_one_handler_does_not_starve_another(tmp_path: Path) -> None:
     order: list[str] = []
@@ -199,6 +202,7 @@ with Redrive(sys.argv[1]) as app:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-pickup")
 def test_job_enqueued_by_another_process_starts_before_the_next_poll(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -224,6 +228,7 @@ def test_job_enqueued_by_another_process_starts_before_the_next_poll(
 # --- several workers ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_two_workers_in_one_process_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
     runs: list[tuple[str, int]] = []
     with make_app(tmp_path) as first_app, make_app(tmp_path, init=False) as second_app:

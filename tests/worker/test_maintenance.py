@@ -18,6 +18,7 @@ from redrive.ledger.stats.duties import DutyKind
 DUTIES = {kind.label for kind in set(DutyKind) - {DutyKind.IMPORTS, DutyKind.SILENT_TASKS, DutyKind.ARCHIVES}}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-maintenance")
 def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

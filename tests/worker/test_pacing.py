@@ -17,6 +17,7 @@ from redrive.worker.settings import WorkerSettings
 BACKLOG = 2000
 
 
+@pytest.mark.slow
 def test_new_work_ends_the_pause_of_a_failing_backlog(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pauses: list[None] = []
     should_pause = BatchSize.should_pause.fget  # type: ignore[attr-defined]

@@ -59,6 +59,7 @@ def test_claimed_job_that_is_requeued_before_it_starts_frees_its_worker_slot(url
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deferred-nothing-started")
 def test_job_task_cancelled_before_it_starts_does_not_use_an_attempt(
     url: str, caplog: pytest.LogCaptureFixture

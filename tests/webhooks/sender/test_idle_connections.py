@@ -236,6 +236,7 @@ def test_idle_connection_closes_after_a_minute_whatever_the_receiver_announces(r
     run(main())
 
 
+@pytest.mark.slow
 @both_loops
 def test_timeouts_are_learned_with_only_one_spare_connection(run, tls):
     async def main() -> None:

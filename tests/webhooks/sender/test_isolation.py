@@ -59,6 +59,7 @@ def test_connection_slot_granted_to_a_just_cancelled_request_passes_to_the_next_
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-slow-does-not-block")
 def test_many_hanging_dns_lookups_do_not_block_resolving_another_host(monkeypatch):
     release = threading.Event()

@@ -113,6 +113,7 @@ def test_disconnect_during_a_write_on_a_reused_connection_does_not_resend_the_re
     assert server.connections == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("closers-remembered")
 @both_loops
 @pytest.mark.parametrize("end", [Fin(), Rst()])
