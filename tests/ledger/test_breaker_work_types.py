@@ -55,6 +55,38 @@ def test_steady_stream_arrives_within_two_minutes_beside_a_thousand_failing_even
     ]
 
 
+@pytest.mark.full_except("16-15-5")
+@pytest.mark.parametrize(("slots", "timeout_s", "minutes"), [(16, 15, 5), (16, 15, 60), (100, 30, 60), (4, 15, 20)])
+def test_steady_stream_arrives_within_two_minutes_beside_events_that_time_out(traffic, slots, timeout_s, minutes):
+    traffic.capacity, traffic.failure_s = slots, timeout_s
+    traffic.publish("digest", 1000)
+    for _ in range(6 * minutes):
+        traffic.publish("paid")
+        traffic.run(10)
+    traffic.run(120)
+    assert traffic.longest_wait_s("paid") <= 120
+    traffic.broken.clear()
+    traffic.run(timeout_s + 5)
+    traffic.capacity = 1000
+    traffic.run(4 * 3600, step_s=1200)
+    assert len(traffic.delivered("digest")) == 1000
+    assert traffic.app.operations.verify().problems == ()
+
+
+@pytest.mark.full_except("sqlite")
+@pytest.mark.parametrize("case", ["only-type", "rare-failures"])
+def test_events_are_postponed_only_if_they_keep_failing_and_delay_another_type(traffic, case):
+    traffic.capacity, traffic.failure_s = 2, 5
+    traffic.publish("digest", 100)
+    if case == "rare-failures":
+        traffic.publish("paid")
+    for _ in range(8):
+        traffic.run(15)
+        if case == "rare-failures":
+            traffic.broken ^= {"digest"}
+    assert execute(traffic.app.url, "SELECT count(*) FROM {s}transition WHERE kind = 'rescheduled'") == [(0,)]
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("every_s", [170, 1300])
 def test_sparse_stream_arrives_beside_several_broken_types(traffic, every_s):

@@ -12,7 +12,7 @@ from tests.support.reads_support import BUSY, OK
 from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import SECOND
-from redrive.ledger.maintenance.breaker_probes import choose_probes
+from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.statements import sql
 from redrive.runtime.periodic import BREAKERS_INTERVAL_S
 from redrive.testing import Clock
@@ -33,7 +33,9 @@ class SteppedTraffic:
     def __init__(self, app, clock, runner):
         self.app, self.clock, self._await = app, clock, runner.run
         self.broken, self.capacity, self.routes = set(), 100, {("webhook", 1)}
-        self.requests, self.now_s = [], 0
+        self.failure_s = 0
+        """How long a failing request occupies one of the ``capacity`` slots."""
+        self.requests, self.now_s, self._in_flight = [], 0, []
         self._due_s, self._keys, self._random, self._search_at_s = {}, itertools.count(), random.Random(1), 0
         self._statistics, self._lanes = WorkerStatistics(), Lanes(app.worker_settings.retry_share)
         self._worker = app.ledger.transact_sync(
@@ -55,22 +57,30 @@ class SteppedTraffic:
     def run(self, seconds, step_s=5):
         ledger, rules = self.app.ledger, self.app.worker_settings.breaker
         for _ in range(seconds // step_s):
-            demand = self._lanes.wants(self.capacity)
-            if leases := self._await(ledger.claim(self._worker, sorted(self.routes), demand, 60 * SECOND)).leases:
+            if free := self.capacity - len(self._in_flight):
+                claim = ledger.claim(self._worker, sorted(self.routes), self._lanes.wants(free), 60 * SECOND)
+                self._in_flight += [
+                    (self.now_s + self._duration_s(lease), lease) for lease in self._await(claim).leases
+                ]
+            if leases := [lease for ends_s, lease in self._in_flight if ends_s <= self.now_s]:
+                self._in_flight = [(ends_s, lease) for ends_s, lease in self._in_flight if ends_s > self.now_s]
                 self._await(ledger.close_attempts(self._worker, list(map(self._attempt, leases))))
             if report := self._statistics.drain_report():
                 self._await(ledger.report(self._worker, report, rules))
             if self.now_s >= self._search_at_s:
                 self._search_at_s = self.now_s + BREAKERS_INTERVAL_S
-                choose_probes(ledger, rules, threading.Event())
+                review_breakers(ledger, rules, threading.Event())
             self.clock.advance(step_s)
             self.now_s += step_s
+
+    def _duration_s(self, lease):
+        return self.failure_s if (lease.event_type or lease.handler) in self.broken else 0
 
     def _attempt(self, lease):
         work_type = lease.event_type or lease.handler
         outcome = BUSY if work_type in self.broken else OK
         self.requests.append(Request(self.now_s, work_type, lease.seq, outcome is OK))
-        self._statistics.record_attempt(lease, outcome, 1000)
+        self._statistics.record_attempt(lease, outcome, 1000 + self._duration_s(lease) * SECOND)
         held = (lease.seq, lease.fence, lease.generation, lease.attempt, lease.started_at, lease.deferrals)
         return AttemptCompletion(*held, outcome, self._random.random(), 1000)
 

@@ -18,6 +18,8 @@ from redrive.domain.units import MINUTE
 
 EXCUSE_US: Final = 2 * MINUTE
 """Time for which a success excuses the failures of other work types."""
+_BROKEN_STREAK: Final = 5
+"""Number of consecutive failures after which a work type counts as broken."""
 _MAX_TYPES: Final = 100
 """Number of failing work types, and of succeeding ones, that are remembered."""
 
@@ -37,6 +39,8 @@ class BreakerEvidence:
     failing: dict[str, int] = field(default_factory=dict)
     """The work types whose latest attempts failed, with the time of that report, oldest first."""
     succeeding: dict[str, int] = field(default_factory=dict)
+    streaks: dict[str, int] = field(default_factory=dict)
+    """The approximate number of consecutive failures of each failing type."""
     excused_until: int = 0
     probe: ProbeCandidate | None = None
     is_probe_untried: bool = False
@@ -56,12 +60,21 @@ class BreakerEvidence:
         """Serialize the evidence, or return None if there is none."""
         return json.dumps(asdict(self)) if self.failing or self.succeeding else None
 
-    def observe(self, now: int, succeeded: Collection[str], failed: Collection[str]) -> None:
+    @property
+    def broken_types(self) -> set[str]:
+        """The work types that fail consistently."""
+        return {work_type for work_type in self.failing if self.streaks.get(work_type, 0) >= _BROKEN_STREAK}
+
+    def observe(self, now: int, succeeded: Collection[str], failed: Collection[str], failure_count: int) -> None:
         """Add the work types of a worker's report. The failure of a type that was succeeding ends the excuse."""
         if any(work_type in succeeded or work_type in self.succeeding for work_type in failed):
             self.excused_until = 0
         self._record(self.failing, failed, now)
         self._record(self.succeeding, succeeded, now)
+        self.streaks = {
+            work_type: self.streaks.get(work_type, 0) + (failure_count // len(failed) if work_type in failed else 0)
+            for work_type in self.failing
+        }
         if succeeded and self.is_excused(now) and now - max(self.failing.values()) < EXCUSE_US:
             self.excused_until = now + EXCUSE_US
 

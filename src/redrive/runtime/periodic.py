@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.maintenance.breaker_probes import choose_probes
+from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
@@ -92,7 +92,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         FunctionDuty(
             DutyKind.BREAKERS,
             BREAKERS_INTERVAL_S,
-            in_thread(partial(choose_probes, ledger, app.worker_settings.breaker), reuse=True),
+            in_thread(partial(review_breakers, ledger, app.worker_settings.breaker), reuse=True),
         ),
         FunctionDuty(
             DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once, reuse=True)

@@ -101,7 +101,7 @@ def _add_to_window(tx: Tx, now: int, tally: DestinationTally, window_start: int)
     params = (tally.destination, now, window_start, tally.succeeded, tally.failed)
     since, succeeded, failed, evidence_json = tx.rows(sql("breaker_window_add"), params)[0]
     evidence = BreakerEvidence.from_json(evidence_json)
-    evidence.observe(now, tally.succeeded_types, tally.failed_types)
+    evidence.observe(now, tally.succeeded_types, tally.failed_types, tally.failed)
     return _Results(BreakerWindow(succeeded, failed, since), evidence)
 
 

@@ -16,6 +16,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.breaker_evidence import BreakerEvidence, ProbeCandidate
 from redrive.domain.gates import FOREVER, Breaker
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.failing_types import postpone_failing_types
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
@@ -41,6 +42,15 @@ class _Cursor:
     """The ranges of older seqs that remain to be read. A range ends at a page without waiting deliveries."""
     restart_at: int = FOREVER
     """When the first delayed delivery of an untried type is due."""
+
+
+def review_breakers(ledger: Ledger, rules: BreakerRules, stop: threading.Event) -> bool:
+    """Keep failing work types from delaying others. Return whether a probe was brought forward. Blocks."""
+    if not ledger.peek_sync(lambda tx: tx.rows(sql("breaker_any_evidence"))):
+        return False
+    has_advanced = choose_probes(ledger, rules, stop)
+    postpone_failing_types(ledger, rules, stop)
+    return has_advanced
 
 
 def choose_probes(ledger: Ledger, rules: BreakerRules, stop: threading.Event) -> bool:

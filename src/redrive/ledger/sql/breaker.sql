@@ -58,6 +58,9 @@ WHERE (failed > 0 AND from_at >= $1::bigint) OR (evidence IS NOT NULL AND from_a
 UNION ALL
 SELECT name FROM {schema}.gate WHERE kind = 2 AND breaker > 0
 
+-- name: breaker_any_evidence
+SELECT 1 FROM {schema}.breaker_window WHERE evidence IS NOT NULL LIMIT 1
+
 -- name: breaker_searches_due
 -- The open breakers whose search for a probe has deliveries to read, and its position. $1 now $2 limit
 SELECT w.destination, coalesce(w.searched_seq, 0) FROM {schema}.breaker_window w
@@ -117,3 +120,46 @@ UPDATE {schema}.gate AS g SET probe_deadline = $2::bigint + 10000000 WHERE g.gat
 -- name: breaker_probe_ready (sqlite)
 -- Move a chosen probe to the ready queue, which it may not have reached yet. ?1 seq
 UPDATE delivery_state SET stage = 0 WHERE seq = ?1 AND stage = 1
+
+-- name: breakers_failing
+-- The webhook destinations with recent failures and a closed breaker, and their evidence. $1 earliest window start
+SELECT w.destination, w.evidence FROM {schema}.breaker_window w
+WHERE w.evidence IS NOT NULL AND w.from_at >= $1::bigint AND substr(w.destination, 1, 4) = 'dst_'
+  AND coalesce((SELECT g.breaker FROM {schema}.gate g WHERE g.kind = 2 AND g.name = w.destination), 0) = 0
+
+-- name: breaker_waiting_events
+-- A destination's first attempts and retries that are due by a time, as failing_types._WaitingEvent: the first of each
+-- queue, and the newest. $1 destination $2 due by $3 limit per queue $4 newest deliveries to examine
+WITH newest AS MATERIALIZED (
+  SELECT seq FROM {schema}.delivery WHERE destination BETWEEN $1::text AND $1::text
+  ORDER BY destination DESC, seq DESC LIMIT $4::bigint
+), f AS MATERIALIZED (
+  SELECT route, share, flow FROM {schema}.delivery_state WHERE seq = (SELECT max(seq) FROM newest)
+), candidates AS MATERIALIZED (
+  SELECT seq FROM newest
+  UNION SELECT seq FROM (
+    SELECT seq FROM {schema}.delivery_state
+    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = (SELECT route FROM f) AND lane IN (0, 1)
+      AND share = (SELECT share FROM f) AND flow = (SELECT flow FROM f) AND available_at + 0 <= $2::bigint
+    LIMIT $3::bigint) AS ready
+  UNION SELECT seq FROM (
+    SELECT seq FROM {schema}.delivery_state
+    WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = (SELECT route FROM f) AND share = (SELECT share FROM f)
+      AND flow = (SELECT flow FROM f) AND hold + 0 = 0 AND available_at + 0 <= $2::bigint
+    LIMIT $3::bigint) AS aside
+)
+SELECT s.seq,
+       (SELECT e.event_type FROM {schema}.event e
+        WHERE e.event_seq = (SELECT d.event_seq FROM {schema}.delivery d WHERE d.seq = s.seq)),
+       s.attempt, (SELECT d.first_queued_at FROM {schema}.delivery d WHERE d.seq = s.seq), s.deadline_at
+FROM {schema}.delivery_state s
+WHERE s.seq = ANY (ARRAY(SELECT seq FROM candidates))
+  AND s.disposition + 0 = 0 AND s.hold + 0 = 0 AND s.lane + 0 < 2 AND s.available_at + 0 <= $2::bigint
+ORDER BY s.seq
+
+-- name: breaker_lock_due
+-- Lock those of the deliveries that are still waiting and due by a time. $1 seqs $2 due by
+SELECT seq FROM {schema}.delivery_state
+WHERE seq = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
+  AND disposition + 0 = 0 AND hold + 0 = 0 AND available_at + 0 <= $2::bigint
+FOR UPDATE SKIP LOCKED

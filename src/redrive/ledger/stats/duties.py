@@ -124,7 +124,7 @@ class DutyKind(enum.Enum):
     REPLAYS = "running replays", DutyRole.RELAY, _replays_due
     REAPING = "reaping", DutyRole.RELAY | DutyRole.CHILD
     STATISTICS = "reporting statistics", DutyRole.WORKER | DutyRole.RELAY | DutyRole.CHILD
-    BREAKERS = "choosing circuit breakers' probes", DutyRole.RELAY
+    BREAKERS = "reviewing circuit breakers", DutyRole.RELAY
     DISABLING = "checking disabled destinations", DutyRole.RELAY, _probes_due, True
     ENDPOINTS = "maintaining endpoints", DutyRole.RELAY
     HOLDS = "reconciling held deliveries", DutyRole.RELAY
