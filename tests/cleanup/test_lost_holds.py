@@ -179,9 +179,8 @@ def test_harmless_migrations_keep_the_hold_and_stop_nothing(swept: Swept, name: 
     for target in (path.target.split()[0] + " ON DELETE RESTRICT", path.target):
         set_key(swept, path.table, target)
         assert not errors(swept, policies), target
-    swept.do(f"ALTER TABLE {path.table} RENAME link TO renamed", "ALTER TABLE note ADD body TEXT", "DROP TABLE other")
+    swept.do("ALTER TABLE note ADD body TEXT", "DROP TABLE other")
     assert not errors(swept, policies)
-    swept.do(f"ALTER TABLE {path.table} RENAME renamed TO link")
     if not (path.swept or path.matters):
         swept.do("ALTER TABLE file RENAME id TO number")
         assert not errors(swept, policies)
@@ -191,6 +190,23 @@ def test_harmless_migrations_keep_the_hold_and_stop_nothing(swept: Swept, name: 
     policies["swept"]["table"], policies["matters"]["table"] = "memo", "lawsuit"
     install(swept, policies)
     assert sweep(swept, policies) == [1]
+
+
+@pytest.mark.parametrize("change", ["renamed", "replaced"])
+@pytest.mark.full_except("postgres-replaced")
+def test_new_foreign_key_column_takes_the_place_of_a_vanished_one_only_by_choice(swept: Swept, change: str) -> None:
+    policies = PATHS["owner"].policies
+    create(swept, PATHS["owner"])
+    install(swept, policies)
+    if change == "renamed":
+        swept.do("ALTER TABLE note RENAME link TO related")
+    else:
+        set_key(swept, "note", None)
+        swept.do("ALTER TABLE note DROP COLUMN link", "ALTER TABLE note ADD related INTEGER REFERENCES matter")
+    with pytest.raises(ConfigError, match=re.escape("note(link)")):
+        sweep(swept, policies)
+    install(swept, policies, "swept")
+    assert sweep(swept, policies) == ([1] if change == "renamed" else [])
 
 
 @pytest.mark.parametrize(

@@ -124,31 +124,19 @@ class LiveLinks:
             ):
                 yield link
 
-    def follow(self, link: HoldLink, recorded: set[HoldLink]) -> HoldLink | None:
+    def follow(self, link: HoldLink) -> HoldLink | None:
         """Return the present form of one of a record's links, or None if it is broken."""
         if link.holds:
             # Unknown or renamed key columns cannot be compared.
             has_key = link.columns and self._catalog.has_columns(link.table, link.columns)
             sources = (source for source in self._sources(link.table) if source.holds == link.holds)
             return next((source for source in sources if not has_key or source.columns in (link.columns, ())), None)
-        candidates = []
+        # A renamed referring column is not followed, because it looks like a dropped one beside an unrelated new one.
         for candidate in self._references_like(link):
-            if self._joins_same_rows(link, candidate):
+            is_key_renamed = candidate.columns == link.columns and self._may_be_renamed(link, candidate)
+            if is_key_renamed or self._joins_same_rows(link, candidate):
                 return candidate
-            candidates.append(candidate)
-        # A new reference is taken for a renamed one, unless there are too few for all that have vanished.
-        siblings = [
-            other for other in recorded if (other.table, other.parent) == (link.table, link.parent) and not other.holds
-        ]
-        renamed = {
-            new.columns: new
-            for new in candidates
-            if _pairs(new) not in map(_pairs, siblings) and self._may_be_renamed(link, new)
-        }
-        vanished = sorted(
-            {old.columns for old in siblings for new in renamed.values() if self._may_be_renamed(old, new)}
-        )
-        return sorted(renamed.values())[vanished.index(link.columns)] if 0 < len(vanished) <= len(renamed) else None
+        return None
 
     def _sources(self, table: str) -> Iterator[HoldLink]:
         """Yield a link for each hold source that applies directly to a table."""

@@ -50,7 +50,8 @@ def lost_holds_error(policy: str, lost: Mapping[HoldLink, str]) -> ConfigError:
         f"{policy} could remove rows under legal holds, because the schema no longer has these links:"
         f" {'; '.join(describe_links(lost))}",
         param="holds",
-        hint=f"to keep the holds, {', and '.join(sorted(remedies))}; to end them, run: redrive sweep install {flags}",
+        hint=f"to keep the holds, {', and '.join(sorted(remedies))}; to end them, or if a foreign key's column was only"
+        f" renamed and so still passes them on, run: redrive sweep install {flags}",
     )
 
 
@@ -69,7 +70,7 @@ def _lost_links(catalog: SchemaCatalog, graph: Graph) -> dict[HoldLink, str]:
     for record in sorted(records, key=lambda record: record.policy.name == graph.policy.name):
         links = live.of_record(record)
         for link in live.protecting(graph, links - current) if links - current else ():
-            if live.follow(link, links) is None:
+            if live.follow(link) is None:
                 lost[link] = record.policy.name
     return lost
 
@@ -94,7 +95,7 @@ class _LinkStates(NamedTuple):
 
 def _link_states(live: LiveLinks, record: PolicyRecord | None) -> _LinkStates:
     links = live.of_record(record) if record else set()
-    successors = {link: live.follow(link, links) for link in links}
+    successors = {link: live.follow(link) for link in links}
     return _LinkStates(set(filter(None, successors.values())), {link for link in links if successors[link] is None})
 
 
