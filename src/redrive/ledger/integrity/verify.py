@@ -44,13 +44,13 @@ The other rules are:
 - *clock*: no timestamp is in the future, unless an audited :func:`~redrive.ledger.integrity.clock_repair.repair_clock`
   explains it.
 - *batch*: each batch's state and callbacks agree with its members, and workers will examine every open batch.
-- *stuck*: no parked flow, lock or sequence has lost its wake-up.
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
 - *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
 - *file*: the database's own integrity check passes. This runs only on request.
 
-:mod:`redrive.ledger.integrity.ordering` lists the rules for locks and sequences.
+:mod:`redrive.ledger.integrity.ordering` lists the rules for locks and sequences. A parked flow, lock or sequence that
+:mod:`redrive.ledger.lifecycle.unreachable` finds is reported as ``stuck``.
 """
 
 from __future__ import annotations

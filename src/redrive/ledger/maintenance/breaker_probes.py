@@ -26,7 +26,7 @@ _MAX_SEARCHES: Final = 500
 _MAX_SEQ: Final = 2**63 - 1
 
 
-class _Delivery(NamedTuple):
+class _SearchedDelivery(NamedTuple):
     seq: int
     work_type: str | None
     """None unless the delivery is waiting."""
@@ -95,12 +95,12 @@ def _search(rules: BreakerRules, destination: str, searched_seq: int, tx: Tx, no
     return has_advanced
 
 
-def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _Cursor) -> list[_Delivery]:
+def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _Cursor) -> list[_SearchedDelivery]:
     """Read the newest deliveries after ``searched_seq`` and the next page of older ones, and move the cursor."""
 
-    def read(above: int, below: int, unread_above: int) -> list[_Delivery]:
+    def read(above: int, below: int, unread_above: int) -> list[_SearchedDelivery]:
         rows = tx.rows(sql("breaker_search_page"), (destination, above, below, PAGE_SIZE, now))
-        page = sorted(map(_Delivery._make, rows))
+        page = sorted(map(_SearchedDelivery._make, rows))
         if len(page) == PAGE_SIZE and page[0].seq > unread_above and any(delivery.work_type for delivery in page):
             cursor.unread.append((unread_above, page[0].seq))
         return page
