@@ -6,6 +6,7 @@ from tests.support.fleet_support import execute
 from tests.support.stepped_traffic import stepped_traffic
 
 from redrive.ledger.maintenance import breaker_probes
+from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON
 from redrive.ledger.stats.duties import DutyKind
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("breaker-work-types")]
@@ -71,6 +72,21 @@ def test_steady_stream_arrives_within_two_minutes_beside_events_that_time_out(tr
     traffic.run(4 * 3600, step_s=1200)
     assert len(traffic.delivered("digest")) == 1000
     assert traffic.app.operations.verify().problems == ()
+
+
+def test_recovery_sends_postponed_events_but_not_delayed_ones(traffic):
+    traffic.capacity, traffic.failure_s = 5, 15
+    traffic.publish("digest", 30)
+    postponed = traffic.app.operations.search().items[0].id
+    traffic.publish("paid")
+    traffic.publish("reminder", delay=3600)
+    traffic.run(45)
+    assert POSTPONEMENT_REASON in traffic.app.insight.why(postponed).text
+    traffic.broken.clear()
+    traffic.capacity = 100
+    traffic.app.recover(destination="crm", reason="fixed")
+    traffic.run(20)
+    assert [len(traffic.delivered(name)) for name in ("digest", "paid", "reminder")] == [30, 1, 0]
 
 
 @pytest.mark.full_except("sqlite")

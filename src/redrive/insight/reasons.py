@@ -21,6 +21,7 @@ from redrive.insight.health.wording import format_time as format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON, is_postponed
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
@@ -182,6 +183,8 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
         return StateReason("put_off", text, None, view.available_at)
     if not attempts:
         text = f"scheduled for {format_time(view.available_at, now)} ({attempt_text})"
+        if is_postponed(tx, seq, view.available_at):
+            text += f"; postponed because {POSTPONEMENT_REASON}"
         return StateReason("not_due", text, None, view.available_at)
     last_attempt = attempts[-1]
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))

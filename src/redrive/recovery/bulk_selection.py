@@ -50,7 +50,7 @@ class BulkCandidate(NamedTuple):
     attempts_left: int
     cancel_requested: int
     in_backoff: bool
-    """Whether a failure or deferral set ``available_at``. Otherwise the producer chose that time."""
+    """Whether a failure, deferral or postponement set ``available_at``. Otherwise the producer chose that time."""
     retry_after_until: int
     """End of the delay that the last attempt's receiver or handler requested, or 0."""
     accepted_at: int

@@ -16,6 +16,7 @@ from redrive.domain.breaker_evidence import EXCUSE_US, BreakerEvidence
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
@@ -27,7 +28,7 @@ _CLEARED_US: Final = MINUTE
 _PAGE_SIZE: Final = 2000
 _NEWEST_EXAMINED: Final = 200
 _TURN_S: Final = 5.0
-_REASON: Final = "its event type keeps failing, and delayed the destination's other events"
+POSTPONEMENT_REASON: Final = "its event type kept failing, and delayed the destination's other events"
 
 
 class _WaitingEvent(NamedTuple):
@@ -55,6 +56,12 @@ def postpone_failing_types(ledger: Ledger, rules: BreakerRules, stop: threading.
             ledger.transact_sync(partial(_postpone, rules, events), "maintenance")
 
 
+def is_postponed(tx: Tx, seq: int, due_at: int) -> bool:
+    """Return whether a postponement set a delivery's due time."""
+    history = tx.rows(sql("transitions"), (seq,))
+    return any((reason, amount) == (POSTPONEMENT_REASON, due_at) for *_, reason, amount in history)
+
+
 def _find_obstructing(destination: str, broken_types: Collection[str], now: int, tx: Tx) -> list[_WaitingEvent]:
     """Return the next events of the broken types, if an event of another type has waited too long."""
 
@@ -78,4 +85,4 @@ def _postpone(rules: BreakerRules, events: list[_WaitingEvent], tx: Tx, now: int
         if now + 2 * delay_us < event.deadline_at:
             due_times[event.seq] = now + delay_us
     unchanged = tx.rows(sql("breaker_lock_due"), (int_array(tx, due_times), now + _CLEARED_US))
-    reschedule(tx, now, {seq: due_times[seq] for (seq,) in unchanged}, actor="redrive", reason=_REASON)
+    reschedule(tx, now, {seq: due_times[seq] for (seq,) in unchanged}, actor=SYSTEM_ACTOR, reason=POSTPONEMENT_REASON)
