@@ -17,6 +17,8 @@ from redrive.worker.maintenance import DutyResult, in_thread
 
 _JOB: Final = "repairs"
 _POLL_S: Final = 20.0
+_UNUSED_POLL_S: Final = 60.0
+"""Seconds between polls while no work waits for a wake-up."""
 _TURN_S: Final = 45.0
 _REST_FACTOR: Final = 10
 """After each page, the duty rests this many times as long as the page took."""
@@ -46,7 +48,9 @@ class WakeupRepairer(Duty):
         ledger = self._ledger
         if self._pages is not None:
             try_acquire_turn(ledger, _JOB, _TURN_S / 2)  # renews the turn during a long search
-        elif ledger.peek_sync(kinds_in_use) and try_acquire_turn(ledger, _JOB, _TURN_S):
+        elif not ledger.peek_sync(kinds_in_use):
+            return DutyResult(again_s=_UNUSED_POLL_S)
+        elif try_acquire_turn(ledger, _JOB, _TURN_S):
             self._pages = repair_in_steps(ledger)
         else:
             return IDLE
