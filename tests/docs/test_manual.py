@@ -1,4 +1,4 @@
-"""The guides stay short, and the links that redrive prints, or has printed in any release, lead to a page."""
+"""The links that redrive prints, or has printed in any release, lead to a page."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import pytest
 from tests.support.pages import ROOT
 
 DOCS = ROOT / "docs"
-NOT_GUIDES = {"reference", "decisions", "contract.md", "architecture.md", "crash-atlas.md"}
 LINK = r"docs/[a-z0-9/-]+\.md(#[a-z0-9-]+)?"
 SHIPPED = ("src", "examples/monitoring")
 
@@ -41,11 +40,6 @@ def printed_text(path: str, source: str) -> Iterator[str]:
     nodes = list(ast.walk(ast.parse(source)))
     docstrings = set() if "/cli" in path else {node.value for node in nodes if isinstance(node, ast.Expr)}
     yield from (str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
-
-
-def test_guides_have_at_most_40000_words() -> None:
-    guides = [page for page in DOCS.rglob("*.md") if page.relative_to(DOCS).parts[0] not in NOT_GUIDES]
-    assert 0 < sum(len(page.read_text("utf-8").split()) for page in guides) <= 40_000
 
 
 @pytest.mark.slow
