@@ -3,7 +3,9 @@
 import html
 import re
 import shlex
+import sqlite3
 from contextlib import closing
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -24,6 +26,7 @@ from redrive.domain.worker_report import WorkerReport
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.metrics import parse_metrics
 from redrive.ledger.limits import gates
+from redrive.ledger.maintenance.refused_sweeps import record_check
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
 
@@ -91,6 +94,17 @@ def leave_the_worker_idle(world):
 def schedule_an_event_that_reaches_nobody(world):
     world.app.tenant_schedules.set("report", tenant="acme", every="1m", event_type="a", destination=world.endpoint)
     world.desk.change("UPDATE @tenant_schedule SET error = ?", "the destination does not subscribe")
+
+
+@case("sweep_refused", "warning", 0, None, None, clears=False)
+def refuse_a_sweep(world):
+    """Leave the cause fixed, so that the printed check passes."""
+    with closing(sqlite3.connect("shop.db")) as shop:
+        shop.execute("CREATE TABLE note (id INTEGER PRIMARY KEY, at TIMESTAMP)")
+    policy = 'table = "note"\ntenant = false\nage = "at"\nkeep = "1y"\nholds = false\ndatabase = "sqlite:///shop.db"'
+    Path("redrive.toml").write_text(f"[cleanup.notes]\n{policy}\n")
+    ok("sweep", "install", *world.options)
+    record_check(world.app.ledger, "notes", "the swept database has no table note")
 
 
 @case("not_consumed", "warning", 3, "not_consumed", None, clears=False)

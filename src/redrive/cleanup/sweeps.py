@@ -12,24 +12,22 @@ from typing import Any
 
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, listing, report
+from redrive.cleanup import archive_report, confirmation, ledger_retention, listing, report
 from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
-from redrive.cleanup.check import PolicyFinding, by_severity, check_policy
+from redrive.cleanup.check import PolicyFinding, by_severity
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
-from redrive.cleanup.hold_sources import has_undeclared_holds
 from redrive.cleanup.impact import Impact, short_period
-from redrive.cleanup.installation import extend_record
 from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
-from redrive.cleanup.lost_holds import RECORD_LINKS_HINT
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.readiness import Readiness
 from redrive.cleanup.rehearsal import PolicyRehearsal, rehearse_policy
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
@@ -46,11 +44,10 @@ from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_reason, tenant_name, utc_us
-from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound, RedriveError
-from redrive.ledger import features
+from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.refused_sweeps import record_check
 from redrive.ledger.tables.audit import append_audit
-from redrive.process.dry_run import current_dry_run
 
 _log = logging.getLogger("redrive.cleanup")
 
@@ -75,6 +72,7 @@ class Sweeps:
         self._targets = targets
         self._ledger = ledger
         self._known = KnownPolicies(policies, targets, ledger)
+        self._readiness = Readiness(targets, ledger)
         self._queue = queue
         self._delivery_state = standing
         self._period = period
@@ -154,6 +152,9 @@ class Sweeps:
         with suppress(RedriveError):  # the installing role may have no ledger; sweeps and workers also do this
             self._known.remember(filter(tables_for, map(self.policy, names)))
             self._known.forget(forget, database)
+            self._readiness.review_refused(map(self.policy, names), min_age_us=0)
+            for name in set(forget) - set(self._policies):
+                record_check(self._ledger(), name, None)
         return names
 
     @operation(Role.ADMIN, "install cleanup policies")
@@ -234,15 +235,9 @@ class Sweeps:
         ]
 
     def _check(self, policy: str | None, *, read_only: bool) -> list[PolicyFinding]:
-        all_findings: list[PolicyFinding] = []
-        for cleanup_policy in self._policies.values() if policy is None else [self._cleanup_policy(policy)]:
-            target = self._targets.for_policy(cleanup_policy)
-            with target.read_transaction() if read_only else target.dry_run_transaction() as db:
-                findings = list(check_policy(db, cleanup_policy, read_only=read_only))
-                if not any(finding.stops for finding in findings):
-                    findings += archive_check.check_archive(db, cleanup_policy)
-            all_findings += findings
-        return by_severity(all_findings if policy else [*all_findings, *find_stranded_archives(self._known)])
+        policies = self._policies.values() if policy is None else [self._cleanup_policy(policy)]
+        findings = [finding for entry in policies for finding in self._readiness.findings(entry, read_only=read_only)]
+        return by_severity(findings if policy else [*findings, *find_stranded_archives(self._known)])
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @translate_errors()
@@ -299,7 +294,7 @@ class Sweeps:
         """
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
-        self._require_ready(cleanup_policy)
+        self._readiness.require(cleanup_policy)
         self._known.remember(filter(tables_for, [cleanup_policy]))
         sweep, stop_reason = sweep_id(policy, due_at), self._confirmation_reason(cleanup_policy, due_at)
         if actor is not None:
@@ -311,28 +306,6 @@ class Sweeps:
             if sweep_view.awaits_confirmation:
                 _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
         return sweep_view
-
-    def _require_ready(self, policy: RetentionPolicy) -> None:
-        """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
-
-        Also record the links to legal holds that are new since the installation, if this role may.
-        """
-        for finding in self._check(policy.name, read_only=False):
-            if finding.stops:
-                self._protect_undeclared_holds(policy)
-                raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
-            if finding.hint == RECORD_LINKS_HINT and current_dry_run() is None:
-                with self._targets.for_policy(policy).write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
-                    if not extend_record(db, policy):
-                        _log.warning("%s: %s; %s", policy.name, finding.what, finding.hint)
-
-    def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
-        """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""
-        with suppress(RedriveError), translate_errors():  # the caller reports the policy's own problem
-            with self._targets.for_policy(policy).read_transaction() as db:
-                is_at_risk = has_undeclared_holds(db, policy)
-            if is_at_risk and current_dry_run() is None:
-                self._ledger().transact_sync(lambda tx, now: features.record(tx, features.UNDECLARED_HOLDS))
 
     def _confirmation_reason(self, policy: RetentionPolicy, due_at: int) -> str | None:
         """Return why a sweep needs confirmation, or None. ``max_share`` caps the fraction of rows it may remove."""
@@ -347,7 +320,7 @@ class Sweeps:
         """
         check_reason(reason)
         policy, target = self._policy_and_target(sweep)
-        self._require_ready(policy)
+        self._readiness.require(policy)
         with target.read_transaction() as db:
             due_at = confirmation.load_unconfirmed_sweep(db, policy, sweep).due_at
         counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}

@@ -6,6 +6,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache, partial
 from typing import Final
 
@@ -17,7 +18,8 @@ from redrive.cleanup.erasure import Eraser
 from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.target import SweptDatabase, error_summary
+from redrive.cleanup.readiness import Readiness
+from redrive.cleanup.target import SweptDatabase, error_summary, translate_errors
 from redrive.errors import RedriveError
 
 WARNING_INTERVAL_S: Final = 600.0
@@ -28,8 +30,8 @@ _log = logging.getLogger("redrive.cleanup")
 class SweepMaintenance:
     """Looks after the archives and outboxes of all policies, including those that were edited or removed."""
 
-    def __init__(self, known: KnownPolicies, queue: JobQueue) -> None:
-        self._known, self._queue = known, queue
+    def __init__(self, known: KnownPolicies, queue: JobQueue, readiness: Readiness) -> None:
+        self._known, self._queue, self._readiness = known, queue, readiness
         self._warned_at: dict[tuple[str, str], float] = {}
 
     def run(self, stop: threading.Event) -> bool:
@@ -38,6 +40,7 @@ class SweepMaintenance:
         Policies take turns, and an error in one is logged without stopping the others.
         """
         self._known.remember(filter(tables_for, self._known.configured.values()))
+        self._readiness.review_refused(self._known.configured.values())
         policies = (*self._known.configured.values(), *self._known.removed().values())
         active_policies = [policy for policy in policies if self._try_step(policy, self._is_needed)]
         step, did_work = partial(self._step, cache(partial(Eraser, self._known))), False
@@ -70,10 +73,16 @@ class SweepMaintenance:
         except sa.exc.DBAPIError as exc:
             self._warn(policy, error_summary(exc))
         except RedriveError as exc:
-            self._warn(policy, exc.message if exc.hint is None else f"{exc.message}; {exc.hint}")
+            is_new = self._warn(policy, exc.message if exc.hint is None else f"{exc.message}; {exc.hint}")
+            if is_new and policy.name in self._known.configured:
+                with suppress(RedriveError), translate_errors():
+                    self._readiness.review(policy)
         return False
 
-    def _warn(self, policy: RetentionPolicy, problem: str) -> None:
-        if time.monotonic() - self._warned_at.get((policy.name, problem), -WARNING_INTERVAL_S) >= WARNING_INTERVAL_S:
-            self._warned_at[policy.name, problem] = time.monotonic()
-            _log.warning("expired archives or after_delete jobs of %s may be delayed: %s", policy.name, problem)
+    def _warn(self, policy: RetentionPolicy, problem: str) -> bool:
+        """Log a problem unless it was logged recently, and return whether it was logged now."""
+        if time.monotonic() - self._warned_at.get((policy.name, problem), -WARNING_INTERVAL_S) < WARNING_INTERVAL_S:
+            return False
+        self._warned_at[policy.name, problem] = time.monotonic()
+        _log.warning("expired archives or after_delete jobs of %s may be delayed: %s", policy.name, problem)
+        return True

@@ -27,6 +27,8 @@ class BlockerCode(enum.StrEnum):
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
     """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
+    SWEEP_REFUSED = "sweep_refused"
+    """A cleanup policy fails its check, for example after a migration, and so deletes nothing."""
     PAUSED = "paused"
     """An operator has paused the scope."""
     NOT_CONSUMED = "not_consumed"
@@ -81,7 +83,8 @@ class WorkBlocker(Record):
     code: BlockerCode
     severity: BlockerSeverity
     scope: str
-    """``all``, ``handler``, ``pool``, ``tenant``, ``destination``, ``credential``, ``sequence`` or ``schedule``."""
+    """``all``, ``handler``, ``pool``, ``tenant``, ``destination``, ``credential``, ``sequence``, ``schedule`` or
+    ``policy``."""
     name: str
     """The scope's name, or a registered destination's ID. Empty for ``all``."""
     tenant: str | None

@@ -29,6 +29,7 @@ from redrive.insight.health.causes import (
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.lifecycle import unreachable
+from redrive.ledger.maintenance.refused_sweeps import list_refusals
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays
@@ -84,6 +85,7 @@ def survey_health(
         survey.add_dead_letters()
         survey.add_background_work()
         survey.add_stuck_schedules()
+        survey.add_refused_sweeps()
         survey.add_unreachable_batches()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
@@ -280,6 +282,12 @@ class _Survey:
             scope = CauseScope("schedule", schedule.name, schedule.tenant)
             describe = partial(wording.stuck_schedule, schedule)
             self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
+
+    def add_refused_sweeps(self) -> None:
+        """Add the cleanup policies whose sweeps cannot start, and so leave no delivery to find."""
+        for refusal in list_refusals(self._tx, self._now) if self._tenant is None else ():
+            scope, describe = CauseScope("policy", refusal.policy), partial(wording.refused_sweep, refusal)
+            self.blockers.add(Cause(BlockerCode.SWEEP_REFUSED, WARNING, scope, refusal.since_at, describe), NONE)
 
     def add_unreachable_batches(self) -> None:
         """Add the batches whose callbacks no worker will enqueue."""

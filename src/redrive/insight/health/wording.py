@@ -18,6 +18,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import is_erasure_pause
+from redrive.ledger.maintenance.refused_sweeps import RefusedSweep
 from redrive.ledger.records import Count, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
@@ -249,6 +250,11 @@ def stuck_schedule(schedule: StuckSchedule) -> Wording:
         "check that its destination exists and subscribes to the event type",
         f"redrive destination list{option}",
     )
+
+
+def refused_sweep(refusal: RefusedSweep) -> Wording:
+    summary = f"cleanup policy {refusal.policy} cannot sweep: {refusal.problem}"
+    return Wording(summary, "see how to fix it", f"redrive sweep check {shlex.quote(refusal.policy)}")
 
 
 def dead_letters(count: Count, tenant: str | None) -> Wording:

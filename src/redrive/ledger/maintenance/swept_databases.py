@@ -38,4 +38,4 @@ def update_locations(ledger: Ledger, locations: Mapping[str, str | None], forget
 
 def _entries(tx: Tx) -> list[tuple[str, str | None]]:
     jobs = tx.rows(sql("maintenance_jobs"), (f"{_PREFIX}%",))
-    return [tuple(json.loads(job.removeprefix(_PREFIX))) for (job,) in jobs]
+    return [tuple(json.loads(job.removeprefix(_PREFIX))) for job, _ in jobs]

@@ -37,7 +37,7 @@ SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
 -- name: maintenance_jobs
 -- $1 pattern
-SELECT job FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job
+SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job
 
 -- name: maintenance_turn
 -- Claim the next run of a maintenance job, unless another worker ran it recently. $1 job $2 now $3 last-run cutoff
