@@ -20,6 +20,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.confirmation import supersede_earlier
 from redrive.cleanup.custom_partitions import partitions
+from redrive.cleanup.history import check_within_history
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.positions import erase_earlier
 from redrive.cleanup.rows import Place, Rows, Scope, Value
@@ -144,6 +145,7 @@ def _record_sweep(
     """
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
+    check_within_history(db, policy, due_at)
     ahead_us = due_at - own_time(db)
     if ahead_us > MAX_CLOCK_SKEW:
         raise ConfigError(

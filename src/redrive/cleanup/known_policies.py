@@ -13,11 +13,19 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.policy_records import blank_policy
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.tables import SWEEP
-from redrive.cleanup.target import SweptDatabase, SweptDatabases, translate_errors
+from redrive.cleanup.target import UNTRUSTED, SweptDatabase, SweptDatabases, translate_errors
 from redrive.domain.hints import without_credentials
 from redrive.errors import NotFound, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.swept_databases import read_locations, update_locations
+from redrive.ledger.maintenance.swept_databases import (
+    StoredDatabase,
+    forget_databases,
+    is_url,
+    ledger_address,
+    read_databases,
+    update_locations,
+)
+from redrive.ledger.opening import canonical_location, is_postgres
 
 
 class KnownPolicies:
@@ -30,7 +38,7 @@ class KnownPolicies:
 
     def remember(self, policies: Iterable[RetentionPolicy]) -> None:
         """Store the policies' databases on the ledger, without credentials."""
-        update_locations(self._ledger(), {policy.name: _location(policy.database) for policy in policies})
+        self._store({policy.name: _location(policy.database) for policy in policies})
 
     def forget(self, names: Collection[str], database: str | None) -> None:
         """Stop looking for removed policies, except for those with archives or jobs in a reachable database."""
@@ -43,17 +51,61 @@ class KnownPolicies:
                     has_jobs = sa.exists().where(OUTBOX.c.policy == name)
                     if are_installed(db) and db.scalar(sa.select(has_archive | has_jobs)):
                         locations.setdefault(name, _location(policy.database))
-        update_locations(self._ledger(), locations, removed_names)
+        self._store(locations)
+        current = (database for database in read_databases(self._ledger()) if database.is_current)
+        self.forget_databases(database for database in current if database.policy in removed_names - set(locations))
+
+    def forget_databases(self, databases: Iterable[StoredDatabase]) -> None:
+        """Delete some of the ledger's stored databases."""
+        forget_databases(self._ledger(), databases)
+
+    def _store(self, locations: Mapping[str, str | None]) -> None:
+        if locations:
+            update_locations(self._ledger(), locations, address=ledger_address(self.targets.ledger_url()))
 
     def removed(self) -> dict[str, RetentionPolicy]:
-        """Return a blank policy with the database of each removed one. A configured URL supplies its password."""
-        settings = (self.targets.ledger_url(), *(policy.database for policy in self.configured.values()))
-        by_location = {_location(database): database for database in settings}
+        """Return the :meth:`stand_in` for the database of each removed policy."""
         return {
-            name: blank_policy(name, database=by_location.get(location, location))
-            for name, location in read_locations(self._ledger()).items()
-            if name not in self.configured
+            database.policy: self.stand_in(database)
+            for database in read_databases(self._ledger())
+            if database.is_current and database.policy not in self.configured
         }
+
+    def former_databases(self) -> list[StoredDatabase]:
+        """Return the databases that policies used before their ``database`` setting changed."""
+        configured = {name: _location(policy.database) for name, policy in self.configured.items()}
+        return [
+            database
+            for database in read_databases(self._ledger())
+            if (
+                database.location != configured[database.policy]
+                if database.policy in configured
+                else not database.is_current
+            )
+        ]
+
+    def stand_in(self, database: StoredDatabase) -> RetentionPolicy:
+        """Return a blank policy for a stored database. A configured URL supplies its password.
+
+        In a copy of the ledger, a stored URL leads to the original's data. The policy therefore cannot connect unless
+        the configuration names that database, or the ledger is open at an address that stored the URL.
+        """
+        ledger_url, location = self.targets.ledger_url(), database.location
+        settings = (ledger_url, *(policy.database for policy in self.configured.values()))
+        by_location = {_location(setting): setting for setting in settings}
+        if location in by_location:
+            location = by_location[location]
+        elif location and is_url(location) and ledger_address(ledger_url) not in database.addresses:
+            location = location if self._is_configured(location) else UNTRUSTED + location
+        return blank_policy(database.policy, database=location)
+
+    def _is_configured(self, url: str) -> bool:
+        """Return whether the ledger or a policy uses a URL's database, possibly with another role or options."""
+        for policy in (blank_policy(""), *self.configured.values()):
+            with suppress(RedriveError):  # a variable is not set, or a URL is invalid
+                if _database_name(self.targets.url_of(policy)) == _database_name(url):
+                    return True
+        return False
 
     def databases(self) -> tuple[list[SweptDatabase], list[str]]:
         """Return every reachable database in which sweeps are installed, and a message for each unreachable one."""
@@ -138,3 +190,8 @@ def unknown_policy(name: str, defined: Collection[str]) -> NotFound:
 def _location(database: str | None) -> str | None:
     """Return a ``database`` setting without credentials. It is empty if they cannot be separated from the URL."""
     return database if database is None or database.startswith("env:") else without_credentials(database) or ""
+
+
+def _database_name(url: str) -> str:
+    """Return the server and database of a URL, without the ledger's schema, or the path of a file."""
+    return canonical_location(url).rpartition(" ")[0] if is_postgres(url) else canonical_location(url)

@@ -37,6 +37,7 @@ from redrive.domain.options import (
     string,
 )
 from redrive.domain.policy import JOBS
+from redrive.domain.units import DAY
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
 
@@ -93,7 +94,7 @@ def _read_policy(name: str, table: object) -> RetentionPolicy:
     sources = options.pop("holds")
     first_hold_table = next((source for source in sources if isinstance(source, Holds)), None)
     other_holds = tuple(source for source in sources if source is not first_hold_table)
-    durations = {f"{option}_us": options.pop(option, None) for option in ("keep", "archive", "max_age")}
+    durations = {f"{option}_us": options.pop(option, None) for option in ("keep", "archive", "history", "max_age")}
     policy = RetentionPolicy(name, holds=first_hold_table, extra_holds=other_holds, **durations, **options)
     _check_combination(policy)
     return policy
@@ -119,6 +120,8 @@ def _check_combination(policy: RetentionPolicy) -> None:
                 raise InvalidInput(f"{option} cannot be combined with {action}", param=option, hint=hint)
     if policy.archive_us is not None and policy.archive_us < MIN_RETENTION:
         raise InvalidInput("archive must be at least one hour", param="archive", hint='for example, archive = "30d"')
+    if policy.history_us is not None and policy.history_us < DAY:
+        raise InvalidInput("history must be at least one day", param="history", hint='for example, history = "1y"')
     if policy.tenant is None:
         sources = (*policy.all_holds, *_child_holds(policy.children))
         if policy.tenants is not None or any(isinstance(source, Holds) and source.tenant for source in sources):
@@ -393,6 +396,11 @@ OPTIONS: Final = options_of(
     lock_timeout=Option(_read_timeout_ms, "How long a batch waits for a lock on PostgreSQL.", unit="ms"),
     statement_timeout=Option(_read_timeout_ms, "Time limit for each statement of a batch on PostgreSQL.", unit="ms"),
     archive=Option(_read_keep_us, "How long deleted rows [can be restored](../sweeps/archives.md)."),
+    history=Option(
+        _read_keep_us,
+        "How long a finished sweep's [report and receipts](../sweeps/running.md#delete-old-reports) are kept.",
+        default_text="forever",
+    ),
     after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweeps/archives.md) for each deleted row."),
     max_attempts=Option(
         integer_in(1, 1000),

@@ -230,6 +230,8 @@ class RetentionPolicy:
     """Whether sweeps may run although a large table lacks an index."""
     set_null: tuple[Child, ...] = ()
     """The children with ``action = "set_null"``, whose rows stay. They are not listed in ``children``."""
+    history_us: int | None = None
+    """How long the report and receipts of a finished sweep are kept. None keeps them forever."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -390,12 +392,12 @@ def last_name(table: str) -> str:
 
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
-    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
     | {"not_owned_by", "delete_unexpired", "set_null"}
-    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 
 

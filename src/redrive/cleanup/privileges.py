@@ -86,6 +86,12 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
             yield RequiredPrivilege(link.table, "SELECT", "clear references", link.columns)
             yield RequiredPrivilege(link.table, "UPDATE", "clear references", link.cleared)
     yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
+    yield from _record_privileges(graph)
+
+
+def _record_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
+    """Yield the privileges that a sweep needs on redrive's own tables."""
+    policy = graph.policy
     for table in (SWEEP, PARTITION):
         yield from (
             RequiredPrivilege(table.name, privilege, "record progress") for privilege in ("SELECT", "INSERT", "UPDATE")
@@ -93,6 +99,8 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
     yield from (
         RequiredPrivilege(RECEIPT.name, privilege, "write and verify receipts") for privilege in ("SELECT", "INSERT")
     )
+    if policy.history_us is not None:
+        yield from (RequiredPrivilege(table.name, "DELETE", "delete history") for table in (SWEEP, PARTITION, RECEIPT))
     if graph.guards:
         yield RequiredPrivilege(HOLD_CHANGE.name, "SELECT", "read hold versions")
     for table in archive_tables.tables_for(policy):

@@ -18,6 +18,7 @@ from redrive.cleanup.archive_format import RecordKey
 from redrive.cleanup.archive_store import StoredBatch, check_migrated
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.erasure import Eraser
+from redrive.cleanup.former_databases import find_abandoned_archives
 from redrive.cleanup.identifiers import uuid_notations
 from redrive.cleanup.key_search import KeySearch
 from redrive.cleanup.known_policies import KnownPolicies
@@ -74,6 +75,8 @@ class ArchiveErasure:
         self.notations = sorted({tenant, *uuid_notations(tenant)})
         """The ways in which swept tables may write the tenant."""
         self.databases, self.problems = known.databases()
+        self.abandoned = list(find_abandoned_archives(known, tenants=self.notations, searched=self.databases))
+        """The tenant's records in policies' former databases, which are not erased."""
         self.has_more = False
         """Whether :meth:`run` stopped at its time limit."""
         self._shared_policies: set[str] = set()
@@ -113,10 +116,10 @@ class ArchiveErasure:
                     self._records |= search.records
                     self._unsearched_tables |= search.unsearched_tables
                     self.problems += sorted(search.problems)
-        if not (has_tenant or self.problems):
+        if not (has_tenant or self.problems or self.abandoned):
             hint = f"check the name; the rows of a policy with tenant = false belong to the tenant {ALL_ROWS}"
             raise NotFound(f"no sweep has archived rows of tenant {self._tenant!r}", param="tenant", hint=hint)
-        if table and not (has_table or self.problems):
+        if table and not (has_table or self.problems or self.abandoned):
             raise NotFound(f"no database with an archive has the table {table!r}", param="table")
 
     def run(self, *, preview: bool, time_limit_s: float = math.inf) -> ArchiveErasureReport:
@@ -179,7 +182,10 @@ class ArchiveErasure:
             withheld_jobs=totals["withheld_jobs"],
             unsearched_tables=tuple(sorted(self._unsearched_tables)),
             shared_policies=tuple(sorted(self._shared_policies)),
-            problems=tuple(dict.fromkeys(self.problems)),
+            problems=(
+                *dict.fromkeys(self.problems),
+                *(f"{archive.summary} ({archive.remedy})" for archive in self.abandoned),
+            ),
         )
 
 

@@ -22,6 +22,7 @@ from redrive.cleanup.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
+from redrive.cleanup.former_databases import find_abandoned_archives, forget_former_databases
 from redrive.cleanup.impact import Impact, short_period
 from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.lifecycle import Lifecycle
@@ -152,6 +153,9 @@ class Sweeps:
         with suppress(RedriveError):  # the installing role may have no ledger; sweeps and workers also do this
             self._known.remember(filter(tables_for, map(self.policy, names)))
             self._known.forget(forget, database)
+            forget_former_databases(self._known, forget)
+            for archive in find_abandoned_archives(self._known):
+                _log.warning("%s; %s", archive.summary, archive.remedy)
             self._readiness.review_refused(map(self.policy, names), min_age_us=0)
             for name in set(forget) - set(self._policies):
                 record_check(self._ledger(), name, None)
@@ -237,7 +241,13 @@ class Sweeps:
     def _check(self, policy: str | None, *, read_only: bool) -> list[PolicyFinding]:
         policies = self._policies.values() if policy is None else [self._cleanup_policy(policy)]
         findings = [finding for entry in policies for finding in self._readiness.findings(entry, read_only=read_only)]
-        return by_severity(findings if policy else [*findings, *find_stranded_archives(self._known)])
+        if policy is None:
+            findings += find_stranded_archives(self._known)
+            findings += [
+                PolicyFinding(archive.database.policy, False, archive.summary, archive.remedy)
+                for archive in find_abandoned_archives(self._known)
+            ]
+        return by_severity(findings)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @translate_errors()

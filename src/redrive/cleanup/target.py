@@ -39,6 +39,8 @@ SCHEMA_CACHE_TTL_S: Final = 60.0
 """How long a worker caches reflected columns and foreign keys."""
 WRITER_PAUSE_RATIO: Final = 0.5
 """The pause for other SQLite writers after a transaction, as a fraction of its duration."""
+UNTRUSTED: Final = "untrusted:"
+"""Marks a URL that was read from the ledger, and that this process must not connect to."""
 _READ_ONLY_OPTION: Final = "redrive_reads"
 
 
@@ -253,7 +255,7 @@ class SweptDatabases:
     def for_policy(self, policy: RetentionPolicy) -> SweptDatabase:
         """Return the database that contains the policy's table."""
         fork.check()
-        url = self._url(policy)
+        url = self.url_of(policy)
         with fork.FORK_LOCK, self._open_lock:
             if url not in self._targets_by_url:
                 try:
@@ -271,10 +273,18 @@ class SweptDatabases:
             target.close()
         self._targets_by_url = {}
 
-    def _url(self, policy: RetentionPolicy) -> str:
+    def url_of(self, policy: RetentionPolicy) -> str:
+        """Return the URL of a policy's database. Raises :class:`ConfigError` if this process may not use one."""
         database = policy.database
         if database is None:
             return self.ledger_url()
+        if database.startswith(UNTRUSTED):
+            raise ConfigError(
+                f"cleanup.{policy.name}: did not connect to {database.removeprefix(UNTRUSTED)}, because the"
+                " configuration does not name it and this ledger may be a copy",
+                param="database",
+                hint=f"to reach its archives, define [cleanup.{policy.name}] with a database and enabled = false",
+            )
         if not database.startswith("env:"):
             return database
         name = database.removeprefix("env:")

@@ -1,4 +1,4 @@
-"""The workers' periodic task that erases expired archives and relays ``after_delete`` jobs."""
+"""The workers' periodic task that erases expired archives and history, and relays ``after_delete`` jobs."""
 
 from __future__ import annotations
 
@@ -15,23 +15,29 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.archive_tables import are_installed, tables_for
 from redrive.cleanup.erasure import Eraser
+from redrive.cleanup.history import delete_oldest_sweep
 from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.readiness import Readiness
 from redrive.cleanup.target import SweptDatabase, error_summary, translate_errors
 from redrive.errors import RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import try_acquire_turn
 
 WARNING_INTERVAL_S: Final = 600.0
 """Minimum interval between identical warnings."""
+HISTORY_INTERVAL_S: Final = 3600.0
+"""Interval at which one worker deletes a policy's expired history."""
 _log = logging.getLogger("redrive.cleanup")
 
 
 class SweepMaintenance:
     """Looks after the archives and outboxes of all policies, including those that were edited or removed."""
 
-    def __init__(self, known: KnownPolicies, queue: JobQueue, readiness: Readiness) -> None:
-        self._known, self._queue, self._readiness = known, queue, readiness
+    def __init__(self, known: KnownPolicies, queue: JobQueue, ledger: Callable[[], Ledger]) -> None:
+        self._known, self._queue, self._ledger = known, queue, ledger
+        self._readiness = Readiness(known.targets, ledger)
         self._warned_at: dict[tuple[str, str], float] = {}
 
     def run(self, stop: threading.Event) -> bool:
@@ -47,6 +53,10 @@ class SweepMaintenance:
         while active_policies and not stop.is_set():
             active_policies = [policy for policy in active_policies if self._try_step(policy, step)]
             did_work = did_work or bool(active_policies)
+        for policy in self._known.configured.values():
+            if policy.history_us and try_acquire_turn(self._ledger(), f"history of {policy.name}", HISTORY_INTERVAL_S):
+                while not stop.is_set() and self._try_step(policy, partial(delete_oldest_sweep, ledger=self._ledger())):
+                    did_work = True
         return did_work
 
     def _is_needed(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
@@ -84,5 +94,5 @@ class SweepMaintenance:
         if time.monotonic() - self._warned_at.get((policy.name, problem), -WARNING_INTERVAL_S) < WARNING_INTERVAL_S:
             return False
         self._warned_at[policy.name, problem] = time.monotonic()
-        _log.warning("expired archives or after_delete jobs of %s may be delayed: %s", policy.name, problem)
+        _log.warning("expired archives, history or after_delete jobs of %s may be delayed: %s", policy.name, problem)
         return True

@@ -59,9 +59,13 @@ def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> Erasu
     obstacles = [f"the archives: {problem}" for problem in dict.fromkeys(erasure.problems)]
     if policies:
         obstacles.append(f"a worker to run the after_delete jobs of policy {', '.join(sorted(policies))}")
+    abandoned = [
+        ErasureRemainder("abandoned_archive", archive.records, f"{archive.summary}; {archive.remedy}", archive.location)
+        for archive in erasure.abandoned
+    ]
     return ErasureStepResult(
         counts=counts,
-        remaining=[remainder for remainder in _remainders(report, partition_count) if remainder.count != 0],
+        remaining=[entry for entry in (*abandoned, *_remainders(report, partition_count)) if entry.count != 0],
         done=not obstacles,
         waiting_for="; ".join(obstacles) or None,
     )

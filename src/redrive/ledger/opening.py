@@ -313,10 +313,11 @@ def has_open_file(url: str) -> bool:
 
 def is_same_ledger(one: str, other: str) -> bool:
     """Return whether two URLs refer to the same ledger, without connecting."""
-    return _canonical_location(one) == _canonical_location(other)
+    return canonical_location(one) == canonical_location(other)
 
 
-def _canonical_location(url: str) -> object:
+def canonical_location(url: str) -> str:
+    """Return the real path of a SQLite file, or ``HOSTS/DATABASE SCHEMA`` on PostgreSQL."""
     if is_postgres(url):
         return _parse_url(url).place
     from redrive.ledger.sqlite.connect import path_of

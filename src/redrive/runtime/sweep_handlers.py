@@ -15,7 +15,6 @@ from redrive.cleanup.known_policies import KnownPolicies
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.outbox_relay import JobQueue
 from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
-from redrive.cleanup.readiness import Readiness
 from redrive.cleanup.sweeps import Sweeps
 from redrive.cleanup.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.upkeep import SweepMaintenance
@@ -74,7 +73,7 @@ class CleanupPolicies(ReportsWrongTypes):
             self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        self.upkeep = SweepMaintenance(self.known, jobs, Readiness(self._targets, lambda: app.ledger)).run
+        self.upkeep = SweepMaintenance(self.known, jobs, lambda: app.ledger).run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
 
     def add(self, policies: Mapping[str, Any]) -> None:

@@ -20,6 +20,8 @@ from redrive.cli.explain import (
 from redrive.cli.health_output import blocker_rows, read_health, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.session import CliSession
+from redrive.domain.handlers import CLEANUP
+from redrive.domain.units import DAY
 from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.ledger import opening
@@ -40,6 +42,9 @@ Fail = Annotated[
     ),
 ]
 _LISTED_FAILURES = 20
+_LISTED_POLICIES = 5
+_RECENT_PURGE_US = 8 * DAY
+"""Allows for a weekly schedule."""
 _STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
@@ -174,15 +179,30 @@ def _print_due(session: CliSession, view: DueView) -> None:
 
 def _retention_rows(session: CliSession, view: StatusView, retention: RetentionView) -> list[tuple[str, Any]]:
     rules = session.backend().retention
-    if rules is None or rules.shortest is None:
-        return []
-    text = str(rules)
+    if rules is not None and rules.shortest is not None:
+        text = str(rules)
+    elif retention.ran_at is not None and retention.ran_at > view.now_at - _RECENT_PURGE_US:
+        text = f"set only on the workers, which last applied it {format_ago(retention.ran_at, view.now_at)}"
+    else:
+        text = "off, so the ledger grows without limit (see docs/operate/maintenance.md)"
     if retention.oldest_at is not None:
         text += (
             f"; the oldest delivery is from {format_utc(retention.oldest_at)} "
             f"({format_ago(retention.oldest_at, view.now_at)})"
         )
-    return [("retention", text)]
+    return [("retention", text), *_sweep_history_rows(session)]
+
+
+def _sweep_history_rows(session: CliSession) -> list[tuple[str, Any]]:
+    """Return a row that names the cleanup policies whose reports and receipts are kept forever."""
+    if session.api_client is not None or CLEANUP not in session.app().job_handlers:
+        return []
+    policies = session.app().cleanup_policies.known.configured.values()
+    names = sorted(policy.name for policy in policies if policy.enabled and policy.history_us is None)
+    if len(names) > _LISTED_POLICIES:
+        names[_LISTED_POLICIES:] = [f"and {len(names) - _LISTED_POLICIES:,} more"]
+    text = f"off for the sweep reports of {', '.join(names)}; to limit them, set history in the policy"
+    return [("retention", text)] if names else []
 
 
 def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -> list[tuple[str, Any]]:
