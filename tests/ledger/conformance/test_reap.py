@@ -158,11 +158,13 @@ def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench)
     other_host = bench.host()
     bench.advance(LEASE)
     closings = [[bench.closing(lease, DELIVERED)] for lease in leases]
-    bench.together(
+    results = bench.together(
         *(bench.ledger.close_attempts(bench.worker, batch) for batch in closings),
         *(other_host.ledger.reap(5, [0.0], [JOB]) for _ in range(8)),
     )
-    for lease in leases:
+    for lease, statuses in zip(leases, results, strict=False):
+        if list(statuses) == [CompletionStatus.LATER]:  # the recovery had locked the row, so a worker tries again
+            bench.close(lease, DELIVERED)
         assert bench.standing(lease.seq) is Disposition.DELIVERED
         assert len(bench.attempts(lease.seq)) == 1
 

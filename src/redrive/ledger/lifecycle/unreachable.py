@@ -90,7 +90,7 @@ def among_blocked(tx: Tx, now: int, seqs: Collection[int]) -> set[int]:
 
 def among_oldest_batches(tx: Tx, now: int) -> list[LostWakeup]:
     """Return the batches that no worker will examine, among the oldest :data:`PAGE_SIZE` open ones."""
-    return _read_batches(tx, now, ()).lost
+    return _read_batches(tx, now, ()).lost if WakeupKind.BATCH_WATCH in kinds_in_use(tx) else []
 
 
 def _stalled_keys(tx: Tx, now: int, key_ids: Collection[int]) -> dict[int, int]:

@@ -35,21 +35,16 @@ LEFT JOIN {schema}.destination d ON d.destination_id = c.destination AND c.handl
 GROUP BY c.counter, c.handler, c.destination, d.tenant, d.name, c.detail
 ORDER BY c.counter COLLATE "C", c.handler COLLATE "C", c.destination COLLATE "C", c.detail COLLATE "C"
 
--- name: metrics_created (postgres)
--- Total deliveries enqueued, from server statistics. Includes rolled-back inserts and resets after a server crash.
-SELECT pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint
+-- name: metrics_totals (postgres)
+-- Total deliveries enqueued and dead letters created, from server statistics. They include rolled-back inserts, and reset
+-- after a server crash.
+SELECT pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint,
+       pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
 
--- name: metrics_created (sqlite)
--- Total deliveries enqueued. Seqs have no gaps.
-SELECT coalesce(max(seq), 0) FROM identity
-
--- name: metrics_deaths (postgres)
--- Total dead letters created, from server statistics like metrics_created.
-SELECT pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
-
--- name: metrics_deaths (sqlite)
--- Total dead letters created. This needs a counter because SQLite reuses the highest row numbers after a purge.
-SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths'
+-- name: metrics_totals (sqlite)
+-- Seqs have no gaps. Dead letters need a counter, because SQLite reuses the highest row numbers after a purge.
+SELECT (SELECT coalesce(max(seq), 0) FROM identity),
+       (SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths')
 
 -- name: metrics_live (postgres)
 -- Count waiting and leased deliveries. Above the cap, use the server's estimate of the index size. $1 cap

@@ -17,6 +17,7 @@ from redrive.domain.identity import compute_flow_id, compute_route_id, compute_s
 from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
@@ -214,7 +215,7 @@ def replay_groups(tx: Tx, now: int, replay: int) -> list[BacklogGroup]:
 
 def awaiting_turn(tx: Tx, now: int) -> list[BacklogGroup]:
     """Return, as due, some deliveries that are blocked only until a worker reviews their lock or sequence."""
-    if not tx.rows(sql("order_any"))[0][0]:
+    if WakeupKind.TURN not in kinds_in_use(tx):
         return []
     seqs = {seq for (seq,) in tx.rows(sql("backlog_awaiting_turn"), (_MAX_WAKEUPS,)) if seq is not None}
     return [
@@ -250,7 +251,7 @@ def unusable_destinations(tx: Tx, now: int, tenant: str | None) -> dict[str, Unu
 
 def queues_behind(tx: Tx, seqs: Collection[int]) -> list[KeyQueue]:
     """Return the locks and sequences in which other deliveries wait for one of these."""
-    if not seqs or not tx.rows(sql("order_any"))[0][0]:
+    if not seqs or WakeupKind.TURN not in kinds_in_use(tx):
         return []
     cap = min(_MAX_COUNTED, max(_MIN_PER_RANGE, _MAX_BEHIND // len(seqs)))
     return [
@@ -262,7 +263,7 @@ def queues_behind(tx: Tx, seqs: Collection[int]) -> list[KeyQueue]:
 
 def replay_keys(tx: Tx, replay: RedriveView) -> list[ReplayKey]:
     """Return the keys in use that a replay's blocked deliveries and next :data:`MAX_REPLAY_ITEMS` items need."""
-    if not tx.rows(sql("order_any"))[0][0]:
+    if WakeupKind.TURN not in kinds_in_use(tx):
         return []
     rows = tx.rows(sql("backlog_replay_keys"), (replay.number, replay.reached, MAX_REPLAY_ITEMS))
     return [ReplayKey._make(row) for row in rows]
@@ -273,7 +274,7 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
 
     They are found from the open dead letters or, if there are many, from the sequences with unfinished deliveries.
     """
-    if not tx.rows(sql("order_any"))[0][0]:
+    if WakeupKind.TURN not in kinds_in_use(tx):
         return []
     seqs = dead_seqs(tx, tenant, MAX_SCANNED + 1)
     if len(seqs) > MAX_SCANNED:

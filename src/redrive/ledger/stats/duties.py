@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from redrive.domain.handlers import WEBHOOK
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.batch_watches import list_unarmed
+from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import replays
 from redrive.ledger.tables import destinations, schedules, tenant_schedules
@@ -61,7 +62,7 @@ def _earliest(candidates: Iterable[DutyDue | None]) -> DutyDue | None:
 
 
 def _turns_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
-    if not tx.rows(sql("order_any"))[0][0]:
+    if WakeupKind.TURN not in kinds_in_use(tx):
         return None
     awaiting = tx.rows(sql("order_awaiting_turn"), (_MAX_KEYS,))[0][0]
     return DutyDue(now, awaiting) if awaiting else _at(turns.next_due_at(tx, now))

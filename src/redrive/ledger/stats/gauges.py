@@ -89,6 +89,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
     worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
+    created, deaths = tx.rows(sql("metrics_totals"))[0]
     return Gauges(
         now_at=now,
         environment=environment,
@@ -106,8 +107,8 @@ def read(tx: Tx, estimate: int) -> Gauges:
         ),
         jain=_jain_index(tx, now),
         scheduled_until=_scheduled_until(tx, now, has_workers=bool(worker_slots)),
-        decisions=_enqueue_decisions(tx),
-        deaths=tx.rows(sql("metrics_deaths"))[0][0],
+        decisions=_enqueue_decisions(tx, created),
+        deaths=deaths,
         stuck_handlers=tuple(stuck.by_handler(tx, now).items()),
         due=fleet.count_due(tx, estimate, recurring=False),  # last, because it changes the planner's settings
     )
@@ -163,9 +164,8 @@ def _is_missed(tx: Tx, schedule: schedules.ScheduleState) -> bool:
     return schedule.paused_at is None and schedules.last_undeclared_at(tx, schedule) is None
 
 
-def _enqueue_decisions(tx: Tx) -> dict[str, int]:
+def _enqueue_decisions(tx: Tx, created: int) -> dict[str, int]:
     counts: dict[str, int] = dict(tx.rows(sql("rejections")))
     repeat_counts = {decision: counts.pop(DUPLICATE_PREFIX + decision, 0) for decision in ("duplicate", "conflict")}
     counts.pop(OVER_CEILING, None)  # these were accepted, not rejected
-    created = tx.rows(sql("metrics_created"))[0][0]
     return {"created": created, **repeat_counts, "rejected": sum(counts.values())}
