@@ -16,9 +16,10 @@ from tests.support.ledger_templates import empty_database
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
+from redrive.cleanup.known_policies import ledger_address
 from redrive.errors import ConfigError
 from redrive.ledger.maintenance import swept_databases
-from redrive.ledger.maintenance.swept_databases import ledger_address, read_databases, update_locations
+from redrive.ledger.maintenance.swept_databases import read_databases, update_locations
 
 pytestmark = [pytest.mark.promise("copies-stay-apart"), pytest.mark.slow]
 

@@ -15,6 +15,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.archive_tables import ARCHIVE, are_installed
 from redrive.cleanup.known_policies import KnownPolicies
+from redrive.cleanup.tables import statement
 from redrive.cleanup.target import SweptDatabase, translate_errors
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.swept_databases import StoredDatabase
@@ -98,7 +99,7 @@ def _shares_archive(target: SweptDatabase, other: SweptDatabase) -> bool:
         return True
     with suppress(sa.exc.DBAPIError), target.read_transaction() as db, other.read_transaction() as other_db:
         if db.dialect.name == other_db.dialect.name == "sqlite":
-            path = sa.text("SELECT file FROM pragma_database_list WHERE name = 'main'")
+            path = statement("database_path", "sqlite")
             return bool(db.scalar(path) == other_db.scalar(path))
         if db.dialect.name == other_db.dialect.name:
             table = sa.cast(sa.func.to_regclass(ARCHIVE.name), sa.Integer)

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
+import re
+import socket
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
+from typing import Final
 
 import sqlalchemy as sa
 
@@ -21,11 +26,12 @@ from redrive.ledger.maintenance.swept_databases import (
     StoredDatabase,
     forget_databases,
     is_url,
-    ledger_address,
     read_databases,
     update_locations,
 )
 from redrive.ledger.opening import canonical_location, is_postgres
+
+_LOCAL_HOST: Final = re.compile(r"(local|localhost|127\.[0-9.]+|\[::1\])?[:/,]|%2f")
 
 
 class KnownPolicies:
@@ -185,6 +191,13 @@ def unknown_policy(name: str, defined: Collection[str]) -> NotFound:
     names = ", ".join(sorted(defined))
     hint = f"defined policies: {names}" if names else "add a table [cleanup.NAME] to redrive.toml"
     return NotFound(f"there is no retention policy {name!r}", param="policy", hint=hint)
+
+
+def ledger_address(url: str) -> str:
+    """Return a digest of the place at which a ledger is open. That of a file or local server includes this host."""
+    location = canonical_location(url)
+    is_local = not is_postgres(url) or _LOCAL_HOST.match(location)
+    return hashlib.sha256(json.dumps([location, socket.gethostname() if is_local else ""]).encode()).hexdigest()[:16]
 
 
 def _location(database: str | None) -> str | None:

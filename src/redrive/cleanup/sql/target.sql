@@ -42,3 +42,6 @@ SELECT
 -- name: add_partitions (postgres)
 INSERT INTO redrive_partition
 SELECT * FROM json_populate_recordset(CAST(NULL AS redrive_partition), CAST(:rows AS json))
+
+-- name: database_path (sqlite)
+SELECT file FROM pragma_database_list WHERE name = 'main'

@@ -7,15 +7,11 @@ used, with an address of the ledger at the time, by which a copy of the ledger i
 
 from __future__ import annotations
 
-import hashlib
 import json
-import re
-import socket
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from redrive.ledger.base import Ledger
-from redrive.ledger.opening import canonical_location, is_postgres
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -23,7 +19,6 @@ _CURRENT: Final = "archives of "
 _USED: Final = "archives at "
 _MAX_ADDRESSES: Final = 100
 """Number of addresses that are kept for one database. Each container with a local ledger has its own."""
-_LOCAL_HOST: Final = re.compile(r"(local|localhost|127\.[0-9.]+|\[::1\])?[:/,]|%2f")
 
 
 class StoredDatabase(NamedTuple):
@@ -34,7 +29,7 @@ class StoredDatabase(NamedTuple):
     """A URL, ``env:NAME``, or None for the ledger's own database."""
     is_current: bool
     addresses: frozenset[str]
-    """The values of :func:`ledger_address` in the processes that stored a URL. Earlier releases stored none."""
+    """The ledger's addresses in the processes that stored a URL. Earlier releases stored none."""
 
 
 class _Entry(NamedTuple):
@@ -48,13 +43,6 @@ class _Entry(NamedTuple):
 def is_url(location: str | None) -> bool:
     """Return whether a location means the same database in every environment."""
     return location is not None and not location.startswith("env:")
-
-
-def ledger_address(url: str) -> str:
-    """Return a digest of the place at which a ledger is open. That of a file or local server includes this host."""
-    location = canonical_location(url)
-    is_local = not is_postgres(url) or _LOCAL_HOST.match(location)
-    return hashlib.sha256(json.dumps([location, socket.gethostname() if is_local else ""]).encode()).hexdigest()[:16]
 
 
 def read_locations(ledger: Ledger) -> dict[str, str | None]:
@@ -83,7 +71,7 @@ def update_locations(
 ) -> None:
     """Store the current databases of some policies, and delete all those of the policies in ``forget``. Blocks.
 
-    ``address`` is the caller's :func:`ledger_address`. A database that a new one replaces is kept as a former one.
+    ``address`` identifies where the caller has opened the ledger. A database that a new one replaces is kept as a former one.
     """
     wanted = [job for policy, location in sorted(locations.items()) for job in _jobs(policy, location, address)]
 
