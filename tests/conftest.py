@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import re
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import closing
@@ -68,6 +69,13 @@ def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Fu
         problem = f"full_except({case_id!r}) matches no case; choose from {list(ids.values())}"
         raise pytest.Collector.CollectError(f"{cases[0].originalname}: {problem}")
     return matches
+
+
+def pytest_itemcollected(item: pytest.Function) -> None:
+    """Mark the tests that use PostgreSQL. A fixture that depends on a parameter shows only in the parameter's ID."""
+    names = [*item.fixturenames, *(item.callspec.id.split("-") if hasattr(item, "callspec") else ())]
+    if any(re.fullmatch(r"(own_)?postgres\w*|pgbouncer", name) for name in names):
+        item.add_marker(pytest.mark.postgres)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -18,7 +18,7 @@ from tests.support.services.postgres import PostgresServer
 
 from redrive import UNIQUE, Policy, Redrive
 
-pytestmark = pytest.mark.promise("postgres-credentials")
+pytestmark = [pytest.mark.promise("postgres-credentials"), pytest.mark.postgres]
 SECRET = "hunter2"
 SCRIPT = """
 import sys, traceback

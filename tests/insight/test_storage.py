@@ -114,6 +114,7 @@ def test_estimated_growth_is_close_to_the_measured_growth(unvacuumed_location: P
 
 
 @pytest.mark.slow
+@pytest.mark.postgres
 def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_old_snapshot(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -142,6 +143,7 @@ def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_ol
 
 
 @pytest.mark.slow
+@pytest.mark.postgres
 def test_storage_report_blames_an_old_write_in_another_database_and_not_the_readers_that_follow_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -165,6 +167,7 @@ def test_storage_report_blames_an_old_write_in_another_database_and_not_the_read
 
 
 @pytest.mark.full
+@pytest.mark.postgres
 def test_storage_report_names_a_standby_or_replication_slot_that_holds_an_old_snapshot(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -78,6 +78,7 @@ def states(app: Redrive, deliveries: list[str]) -> Counter[str]:
 @pytest.mark.parametrize("registration", ["kept", "lost"])
 @pytest.mark.parametrize("kind", ["asynchronous", "synchronous", "postgres_restore", "sqlite"])
 @pytest.mark.full_except("asynchronous-lost")
+@pytest.mark.postgres
 def test_every_job_accepted_after_a_failover_runs(
     kind: str, registration: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

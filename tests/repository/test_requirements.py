@@ -120,3 +120,15 @@ def test_unknown_service_name_in_the_test_without_variable_is_an_error(monkeypat
 def test_contributing_md_lists_every_service_and_tool_that_the_tests_need() -> None:
     guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     assert [name for name in needs.BY_NAME if f"`{name}`" not in guide] == []
+
+
+def test_postgres_override_selects_its_folder_and_a_wrong_one_is_an_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TEST_POSTGRES_BIN", str(tmp_path))
+    with pytest.raises(ValueError, match="TEST_POSTGRES_BIN"):
+        needs.postgres_bin()
+    for name in ("postgres", "initdb", "pg_ctl"):
+        (tmp_path / name).write_text("#!/bin/sh\necho 'postgres (PostgreSQL) 13.1'\n")
+        (tmp_path / name).chmod(0o755)
+    assert needs.postgres_bin() == tmp_path

@@ -1,10 +1,11 @@
 """Everything that tests and benchmarks need besides Python, git and make, and how to get it.
 
 Code that uses a program or a system feature calls `required`, which raises `Missing` if it is absent. The plugin in
-``not_run.py`` reports such a test as not run, so tests need no marks. Two environment variables change this:
+``not_run.py`` reports such a test as not run, so tests need no marks. Three environment variables change this:
 
 - ``CI=true`` makes a missing requirement a failure.
 - ``TEST_WITHOUT`` hides installed requirements: a comma-separated list of names, or ``all``.
+- ``TEST_POSTGRES_BIN`` names the folder of PostgreSQL's programs, to test another version than the installed one.
 
 `tools/setup --services` runs this file as a script, so it imports only the standard library.
 """
@@ -100,7 +101,14 @@ def _version_of(bindir: Path) -> tuple[int, ...]:
 
 
 def postgres_bin() -> Path | None:
-    """The folder of PostgreSQL's server programs: Debian's newest, else those on PATH. None below 13."""
+    """Return the folder of PostgreSQL's server and client programs, or None if there is no supported version.
+
+    It is ``TEST_POSTGRES_BIN`` if set, otherwise Debian's newest version, otherwise the one on PATH.
+    """
+    if override := os.environ.get("TEST_POSTGRES_BIN"):
+        if _version_of(Path(override)) < (OLDEST_POSTGRES,):  # an error, or a mistyped folder would skip every test
+            raise ValueError(f"TEST_POSTGRES_BIN: {override} has no working PostgreSQL {OLDEST_POSTGRES} or later")
+        return Path(override).absolute()
     debian = [(_version_of(folder), folder) for folder in Path("/usr/lib/postgresql").glob("*/bin")]
     newest = max(debian, default=((), Path()))
     if not newest[0]:
