@@ -59,6 +59,7 @@ AUDIT_DETAILS = {
     "gate.trial_requested": "Destination with an open circuit breaker |",
     "gate.unblocked": "Limit scope | The block or open circuit breaker",
     "ledger.copied ledger.reopened": "`ledger` | The target of a copy",
+    "ledger.flushed": "`ledger` | The deleted counts",
     "limit.cleared limit.set": "Limit scope | The limits",
     "queue.peeked": "`destination NAME` | The number of messages",
     "queue.import_stopped queue.imported": "`destination NAME` | The counts of each imported batch",

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         ResultTimeout,
         ResultUnavailable,
         TooMuchWaiting,
+        TransactionTooLong,
         Unauthenticated,
         UnknownHandler,
     )
@@ -81,7 +82,7 @@ _EXPORTS_BY_MODULE = {
     "redrive.errors": "ConfigError Conflict EnvironmentMismatch Forbidden ForbiddenAddress InvalidInput LedgerBusy"
     " LedgerCorrupt LedgerError LedgerFull LedgerReadOnly LedgerUnavailable LedgerVersion MaybeDone NotALedger NotFound"
     " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler"
-    " QuotaExceeded RateLimited JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable",
+    " QuotaExceeded RateLimited JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable TransactionTooLong",
     "redrive.ledger.tables.retention": "RetentionRules",
     "redrive.producer.results": "Job Publication",
     "redrive.tasks.batch": "Batch",
@@ -160,6 +161,7 @@ __all__ = [
     "TaskJob",
     "Timeouts",
     "TooMuchWaiting",
+    "TransactionTooLong",
     "Unauthenticated",
     "UnconfirmedDelivery",
     "Unknown",

@@ -7,6 +7,7 @@
     │   ├── ConfigError           a setting is unknown, obsolete or out of range
     │   ├── PayloadInvalid        a payload is not valid JSON or does not match its schema
     │   ├── PayloadTooLarge       a payload exceeds the size limit
+    │   ├── TransactionTooLong    a job's transaction is too long for its isolation level
     │   ├── UnknownHandler        the handler is not registered in this application
     │   └── ForbiddenAddress      SSRF protection blocks the destination
     ├── Conflict                  the request conflicts with stored data
@@ -92,6 +93,12 @@ class PayloadTooLarge(InvalidInput):
 
     code = "payload_too_large"
     http_status = 413
+
+
+class TransactionTooLong(InvalidInput):
+    """``complete_in`` was called too late in a REPEATABLE READ or SERIALIZABLE transaction. The job is not retried."""
+
+    code = "transaction_too_long"
 
 
 class UnknownHandler(InvalidInput):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -13,7 +14,7 @@ import pytest
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from tests.support.console_rig import console_rig
 from tests.support.engine_support import assert_verified, drain, running_worker, until
-from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
+from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, count, drive, ledger
 from tests.support.services.postgres import PostgresServer
 from tests.support.sqlite_callers import ASYNC, SYNC, connection, prepared_app
 
@@ -171,3 +172,28 @@ def test_a_debounced_task_runs_once_with_the_newest_arguments() -> None:
                 save.using(key=1, debounce="5m").enqueue(text)
             sandbox.drain()
     assert saved == ["c", "e"]
+
+
+COUNT_SLEEPS = """
+CREATE SCHEMA trap;
+CREATE FUNCTION trap.pg_sleep(seconds float) RETURNS void LANGUAGE sql
+AS 'INSERT INTO public.mine VALUES (1); SELECT pg_catalog.pg_sleep(seconds)'
+"""
+
+
+@pytest.mark.slow
+def test_producers_of_a_busy_key_leave_a_gap_for_its_job_at_most_ten_times_a_second(url: str) -> None:
+    def produce(_: int) -> None:
+        with psycopg.connect(url, options="-c search_path=trap,pg_catalog") as conn:
+            for _ in range(25):
+                app.enqueue("job", key=1, if_pending="keep", connection=conn)
+                conn.execute("SELECT pg_catalog.pg_sleep(0.003)")
+                conn.commit()
+
+    with psycopg.connect(url) as conn:
+        conn.execute(COUNT_SLEEPS)
+    with application(url) as app, ThreadPoolExecutor(4) as pool:
+        app.enqueue("job", key=1, if_pending="keep")
+        started_at = time.monotonic()
+        list(pool.map(produce, range(4)))
+        assert 1 <= count(url, "mine") <= 1 + 10 * (time.monotonic() - started_at)

@@ -17,6 +17,13 @@ ISOLATED_SUFFIX: Final = "_solo"
 """The end of the name under which an isolated process registers as a worker."""
 LIVE_US: Final = 120_000_000
 """A worker is considered live for this many microseconds after its last heartbeat."""
+MAX_HEARTBEAT_INTERVAL_S: Final = 30.0
+"""Maximum seconds between heartbeats, which keeps a worker with long leases well within ``LIVE_US``."""
+
+
+def heartbeat_interval_s(lease_s: float) -> float:
+    """Return the seconds between the heartbeats that extend leases of this duration."""
+    return min(lease_s / 3, MAX_HEARTBEAT_INTERVAL_S)
 
 
 class Withdrawn(Exception):

@@ -57,6 +57,7 @@ _TEMPLATES: Final = {
     "queue.import_stopped": "stopped importing dead letters of {}",
     "queue.peeked": "viewed dead letters of {} in the broker",
     "ledger.copied": "copied the ledger to PostgreSQL",
+    "ledger.flushed": "flushed the ledger with the application's database",
     "ledger.reopened": "made the copied ledger writable again",
     "clock.repaired": "set the ledger's clock back",
 }

@@ -218,6 +218,8 @@ class Context:
 
         Raises:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
+            TransactionTooLong: At REPEATABLE READ or above, the transaction has outlasted the heartbeat interval.
+                Call this method at the start of the transaction instead.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
         outcome = self._with_result(self._success_outcome(no_op), result)
@@ -234,6 +236,8 @@ class Context:
 
         Raises:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
+            TransactionTooLong: At REPEATABLE READ or above, the transaction has outlasted the heartbeat interval.
+                Call this method at the start of the transaction instead.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
         outcome = self._with_result(self._success_outcome(no_op), result)

@@ -16,7 +16,7 @@ from operator import itemgetter
 from typing import Final, Protocol
 
 from redrive.domain.delivery import LeaseKey
-from redrive.domain.ports import RenewalResult
+from redrive.domain.ports import MAX_HEARTBEAT_INTERVAL_S, RenewalResult, heartbeat_interval_s
 from redrive.errors import LedgerUnavailable, LedgerVersion
 from redrive.worker.failures import FailureStreak
 
@@ -35,8 +35,7 @@ def _clock_offset(ledger_us: int) -> float:
     return ledger_us / 1e6 - lease_clock()
 
 
-MAX_INTERVAL_S: Final = 30.0
-"""Maximum seconds between heartbeats, which keeps a worker with long leases well within ``ports.LIVE_US``."""
+MAX_INTERVAL_S: Final = MAX_HEARTBEAT_INTERVAL_S
 
 
 class HeldLease(Protocol):
@@ -84,7 +83,7 @@ class Heartbeat:
         self._on_version_error = refused
         self._is_loop_alive = lives
         self._is_dormant = dormant
-        self._interval_s = min(lease_s / 3, MAX_INTERVAL_S)
+        self._interval_s = heartbeat_interval_s(lease_s)
         self._failures = FailureStreak("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""

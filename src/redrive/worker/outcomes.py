@@ -20,7 +20,7 @@ from redrive.domain.outcome import (
     outcome_from_confirmation,
 )
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry, Snooze, Unknown
-from redrive.errors import ConfigError, RedriveError
+from redrive.errors import ConfigError, RedriveError, TransactionTooLong
 
 HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
@@ -96,6 +96,8 @@ def outcome_of(signal: BaseException) -> Outcome:
         return _UNKNOWN
     if isinstance(signal, RedriveError) and signal.code == "payload_invalid":
         return Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
+    if isinstance(signal, TransactionTooLong):
+        return outcome_of(NOT_RETRIED)
     return HANDLER_FAILED
 
 

@@ -63,12 +63,9 @@ def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
 
 
 @pytest.mark.full
-def test_django_test_runs_and_the_flush_command_leave_jobs_in_the_non_test_database_alone(on_sqlite: Project) -> None:
+def test_django_test_runs_leave_jobs_in_the_non_test_database_alone(on_sqlite: Project) -> None:
     on_sqlite.manage("migrate")
-    on_sqlite.shell(
-        "from shop.tasks.groups import create_group; from django.core.management import call_command;"
-        "create_group.enqueue('real'); call_command('flush', interactive=False)"
-    )
+    on_sqlite.shell("from shop.tasks.groups import create_group; create_group.enqueue('real')")
     on_sqlite.test("suites.ledger.WithoutDatabase")
     on_sqlite.database = {"TEST": {"NAME": ":memory:"}}
     on_sqlite.test("suites.ledger.Committed.test_again")

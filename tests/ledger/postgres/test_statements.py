@@ -50,6 +50,8 @@ def empty_ledger(postgres: Any) -> Iterator[psycopg.Connection[Any]]:
 )
 def test_every_statement_prepares_and_binds_plain_values(empty_ledger: psycopg.Connection[Any], name: str) -> None:
     """Each parameter is cast, so that any driver can bind plain integers, text and bytes."""
+    if name == "migration_schema_publications" and empty_ledger.info.server_version < 150000:
+        name = "migration_publications"  # the only one of the two that the migrator runs there
     empty_ledger.execute("DEALLOCATE ALL")
     empty_ledger.execute(f"PREPARE statement AS {statement_text(name)}")
     ((types,),) = empty_ledger.execute("SELECT parameter_types::text[] FROM pg_prepared_statements")

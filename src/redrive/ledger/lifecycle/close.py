@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.decide import Decision, EntryKind, decide
 from redrive.domain.delivery import (
+    AFTER_SUCCESS,
     AttemptCompletion,
     CompletionStatus,
     DeadLetterCause,
@@ -28,6 +29,7 @@ from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destina
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
+from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import deadlines, holds
 from redrive.ledger.lifecycle import halt as halt
@@ -185,15 +187,30 @@ def close_held(tx: Tx, now: int, c: AttemptCompletion) -> CompletionStatus:
 def completion_operation(
     lease: Lease, outcome: Outcome, u: float, duration_us: int
 ) -> Callable[[Tx, int], CompletionStatus]:
-    """Return an operation that runs :func:`close_held` as the last step of a handler's own transaction."""
+    """Return an operation that records a success in a handler's own transaction, if the attempt holds its lease."""
     completion = AttemptCompletion.of(lease, outcome, u, duration_us)
 
     def operation(tx: Tx, now: int) -> CompletionStatus:
-        result = close_held(tx, now, completion)
+        if tx.dialect == "postgres":
+            result = _complete_on_postgres(tx, completion, lease.leased_until - lease.started_at)
+        else:
+            result = close_held(tx, now, completion)
         hit("close_in.before_commit")
         return result
 
     return operation
+
+
+def _complete_on_postgres(tx: Tx, completion: AttemptCompletion, lease_us: int) -> CompletionStatus:
+    """Do the work of :func:`close_held` for a success in one statement, which suits every isolation level."""
+    outcome, heartbeat_us = completion.outcome, round(heartbeat_interval_s(lease_us / 1e6) * 1e6)
+    attempt = (completion.seq, completion.fence, completion.started_at, completion.duration_us)
+    success = (outcome.kind.value, str(outcome.category), int(outcome.flags), int(Flag.LATE))
+    params = (*attempt, *success, int(AFTER_SUCCESS[outcome.kind]), heartbeat_us)
+    if not tx.rows(sql("complete_in_handler"), params)[0][0]:
+        return CompletionStatus.EVIDENCE
+    store_results(tx, [completion])
+    return CompletionStatus.APPLIED
 
 
 def _retry_state(row: StateRow) -> DeliverySnapshot:

@@ -26,6 +26,7 @@ from redrive.errors import (
     LedgerVersion,
     NotALedger,
     RedriveError,
+    TransactionTooLong,
 )
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.postgres.statements import get_statement
@@ -445,6 +446,12 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
     ),
     ("RD004", Conflict, "refused the change", FIRST_USE_HINT),
     ("RD005", LedgerVersion, "requires a newer release", "to list the features in use, run: redrive check"),
+    (
+        "RD011",
+        TransactionTooLong,
+        "cannot complete the job",
+        "call complete_in at the start of the transaction instead of at its end, or use READ COMMITTED",
+    ),
     ("22023", InvalidInput, "rejected an argument", None),
     ("XX", LedgerCorrupt, "reported an internal error", "check the PostgreSQL server log"),
 )

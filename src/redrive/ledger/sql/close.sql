@@ -87,6 +87,11 @@ FROM {schema}.close_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text:
                       $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
                       $12::int, $13::int) AS done
 
+-- name: complete_in_handler (postgres)
+-- See complete_1.
+SELECT {schema}.complete_1($1::bigint, $2::bigint, $3::bigint, $4::bigint, $5::text, $6::text, $7::int, $8::int, $9::int,
+                           $10::bigint)
+
 -- name: success_attempts (sqlite)
 -- Insert attempt rows for successes whose leases are current and unexpired. Must run before success_states.
 -- ?1 JSON object {started_at: {seq: fence * 2^40 + duration}} ?2 now ?3 outcome ?4 category ?5 status ?6 flags

@@ -24,7 +24,7 @@ from redrive.ledger.tx import Row
 _SQLITE_ONLY: Final = frozenset({"schema_migration", "clock", "purging"})
 _POSTGRES_ONLY: Final = frozenset({"schema_migration", "handler", "parked_flow", "parking_wakeup"})
 """Tables that workers fill: they register their handlers at startup, and park throttled deliveries as they claim."""
-_POSTGRES_ONLY_COLUMNS: Final = frozenset({"delivery_state.parked", "delivery_state.limited"})
+_POSTGRES_ONLY_COLUMNS: Final = frozenset({"delivery_state.parked", "delivery_state.limited", "pending_key.gap_at"})
 _DERIVED: Final = frozenset({"repeat.number"})
 """SQLite columns that PostgreSQL computes in its queries."""
 _SEEDED: Final = frozenset({"ledger", "retention"})

@@ -157,6 +157,47 @@ BEGIN
 END
 $$;
 
+-- Record a success in its handler's own transaction, as lifecycle/close.py does on SQLite. Return false if the lease was
+-- lost. The settings keep a SERIALIZABLE transaction from scanning a small table, which would conflict with every other job.
+CREATE OR REPLACE FUNCTION {schema}.complete_1(of_seq bigint, of_fence bigint, start_us bigint, duration_us bigint,
+                                               as_outcome text, as_category text, as_flags int, late_flag int,
+                                               as_disposition int, heartbeat_us bigint)
+RETURNS boolean LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+  isolation constant text := upper(current_setting('transaction_isolation'));
+  open_us   constant bigint := extract(epoch FROM statement_timestamp() - transaction_timestamp()) * 1000000;
+  lease     record;
+  now_us    bigint;
+BEGIN
+  -- Each heartbeat updates the row, which an older snapshot then cannot change. A short transaction can be retried, but
+  -- one that outlasts the heartbeat interval would fail every time.
+  IF isolation IN ('REPEATABLE READ', 'SERIALIZABLE') AND open_us > heartbeat_us THEN
+    BEGIN
+      PERFORM FROM {schema}.delivery_state s WHERE s.seq = of_seq FOR UPDATE;
+    EXCEPTION WHEN serialization_failure THEN
+      RAISE EXCEPTION 'the % transaction has been open for % s, and its snapshot is older than the last renewal of the lease',
+        isolation, round(open_us / 1e6, 1) USING ERRCODE = 'RD011';
+    END;
+  END IF;
+  SELECT s.* INTO lease FROM {schema}.delivery_state s
+  WHERE s.seq = of_seq AND s.fence = of_fence AND s.started_at = start_us AND s.disposition + 0 = 1 FOR UPDATE;
+  IF NOT FOUND THEN
+    RETURN false;
+  END IF;
+  now_us := {schema}.clock_us();
+  {statement state_close(of_seq, of_fence, as_disposition, lease.attempt, lease.available_at, NULL, 0, 0, 0, as_category, 0)};
+  INSERT INTO {schema}.attempt (seq, fence, started_at, ended_at, duration, generation, number, worker, deferrals, flags,
+                                outcome, category)
+  VALUES (of_seq, of_fence, start_us, greatest(now_us, start_us), duration_us, lease.generation, lease.attempt,
+          lease.leased_by, lease.deferrals, as_flags | CASE WHEN now_us >= lease.leased_until THEN late_flag ELSE 0 END,
+          as_outcome, as_category);
+  RETURN true;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.complete_1 TO PUBLIC;
+
 -- Store the return values of the successes in done, and return done. results is JSON [[seq, value, omitted], ...].
 CREATE OR REPLACE FUNCTION {schema}.store_results_1(done bigint[], results text) RETURNS bigint[] LANGUAGE plpgsql AS $$
 BEGIN

@@ -47,7 +47,12 @@ BEGIN
       AND {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
     IF has_waited AND job.due_at <= now_us THEN
       -- Claims skip locked rows. Leave a gap, or producers that queue for this key would keep its job from starting.
-      PERFORM pg_sleep(0.01);
+      -- The gap delays all of them, so leave at most one per 100 ms.
+      UPDATE {schema}.pending_key SET gap_at = now_us
+      WHERE key_id = of_key AND (gap_at IS NULL OR abs(now_us - gap_at) >= 100000);
+      IF FOUND THEN
+        PERFORM pg_sleep(0.01);
+      END IF;
     END IF;
     PERFORM FROM ({statement pending_job_lock(job_seq)}) locked;
     CONTINUE WHEN NOT FOUND;
