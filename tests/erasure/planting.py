@@ -4,6 +4,7 @@ import contextlib
 import json
 from urllib.parse import urlsplit
 
+import sqlalchemy as sa
 from celery import Celery
 from tests.support.cleanup_rig import DUE
 from tests.support.cli_rig import ok, until
@@ -306,12 +307,17 @@ class Planter:
             )
 
 
+def create_notes(swept):
+    """Create the application's tables, unless they exist."""
+    if not sa.inspect(swept.engine).has_table("note"):
+        blob = "BLOB" if swept.engine.name == "sqlite" else "BYTEA"
+        swept.do(*(sql.format(time=swept.time, blob=blob) for sql in SCHEMA))
+
+
 def plant_everything(saas, swept, planters):
     """Give each planter's tenant data of every kind that needs no broker."""
     app = saas.app
-    swept.do(
-        *(sql.format(time=swept.time, blob="BLOB" if swept.engine.name == "sqlite" else "BYTEA") for sql in SCHEMA)
-    )
+    create_notes(swept)
     for planter in planters:
         planter.tombstones()
     for planter in planters:
