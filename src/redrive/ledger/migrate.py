@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shlex
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -163,11 +164,19 @@ def check_environment(found: str | None, environment: str, where: str) -> None:
     if found is None:
         raise LedgerCorrupt(f"ledger {where} is missing its environment name")
     if found != environment:
-        raise EnvironmentMismatch(
-            f"ledger {where} belongs to environment {found!r}, this process is configured for {environment!r}",
-            param="environment",
-            hint="nothing was read or changed; check the ledger URL and the environment setting",
-        )
+        raise environment_mismatch(found, environment, where)
+
+
+def environment_mismatch(stored: str, configured: str, where: str) -> EnvironmentMismatch:
+    """Return the error for a ledger of another environment, with the two commands that change a ledger's."""
+    options = f"--from {shlex.quote(stored)} --environment {shlex.quote(configured)}"
+    return EnvironmentMismatch(
+        f"ledger {where} belongs to environment {stored!r}, but this process is configured for {configured!r}",
+        param="environment",
+        hint="nothing was changed; check the ledger URL and the environment setting\n"
+        f"if this database is a copy, cancel the work that it inherited: redrive ledger adopt {options}\n"
+        f"if it is the original, keep its work under the new name: redrive ledger rename-environment {options}",
+    )
 
 
 def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> None:

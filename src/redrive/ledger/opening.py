@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.migrate import PendingMigrations, Progress, SchemaMigration
+from redrive.ledger.statements import sql
 from redrive.process.fork import FORK_LOCK
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from redrive.ledger.base import Ledger
     from redrive.ledger.checks import CheckResult
     from redrive.ledger.postgres.connect import PostgresUrl
+    from redrive.ledger.tx import Tx
 
 _SCHEME: Final = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
 
@@ -183,6 +185,30 @@ def backup(url: str, environment: str, copy: Path) -> None:
     from redrive.ledger.sqlite.backup import backup as copy_sqlite
 
     copy_sqlite(url, environment, copy)
+
+
+@contextmanager
+def unchecked_reader(url: str) -> Iterator[Tx]:
+    """Connect to an existing ledger of any environment and schema version. Each query sees the latest commits."""
+    if is_postgres(url):
+        from redrive.ledger.postgres import connect as postgres
+        from redrive.ledger.postgres.tx import PsycopgTx
+
+        with _postgres_connection(url) as (conn, parsed), postgres.translate_errors(parsed.where):
+            yield PsycopgTx(conn, parsed.schema)
+        return
+    from redrive.ledger.sqlite.connect import connect, path_of, translate_errors
+    from redrive.ledger.sqlite.tx import RawTx
+
+    file = path_of(url)
+    with FORK_LOCK, closing(connect(file)) as connection, translate_errors(file):
+        yield RawTx(connection)
+
+
+def read_environment(url: str) -> str:
+    """Return the environment to which an existing ledger belongs."""
+    with unchecked_reader(url) as tx:
+        return str(tx.rows(sql("environment"))[0][0])
 
 
 def open_ledger(url: str, environment: str, clock: Callable[[], int] | None = None) -> Ledger:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Any
 
 from django.apps import AppConfig
@@ -14,12 +15,15 @@ from django.db.models.signals import post_migrate, pre_migrate
 from django.urls import NoReverseMatch, reverse
 
 from redrive.contrib.django import test_database
-from redrive.contrib.django.application import app
+from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.conf import Config, read_config
 from redrive.contrib.django.tenant_schemas import has_tenant_backend
+from redrive.domain.hints import HintBuilder
 from redrive.errors import RedriveError
 from redrive.ledger import opening
+from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.sqlite.connect import wal_defect
+from redrive.ledger.tables.retention import RetentionRules
 
 
 class RedriveConfig(AppConfig):  # type: ignore[misc]
@@ -33,6 +37,8 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         test_database.default_to_file()
         checks.register(_check_database)
         checks.register(_check_ledger_version, checks.Tags.database)
+        checks.register(_check_environment)
+        checks.register(_check_retention, deploy=True)
         checks.register(_check_console_urls, checks.Tags.urls)
         connection_created.connect(_leave_checkpoints_to_redrive)
         pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
@@ -96,3 +102,39 @@ def _check_ledger_version(databases: Collection[str] | None = None, **_: object)
     message = f"redrive's ledger has {len(pending)} unapplied migration(s)."
     hint = "Run 'manage.py migrate', even if it lists no migrations of its own."
     return [checks.Warning(message, hint=hint, id="redrive.W002")]
+
+
+def _check_environment(databases: Collection[str] | None = None, **_: object) -> list[Any]:
+    """Report a ledger of another environment, in ``check`` and in the commands that use its database."""
+    if app.config.database not in (databases or ()) and sys.argv[1:2] != ["check"]:
+        return []
+    try:
+        url = app.url
+        stored = opening.read_environment(url)
+    except Exception:  # check must pass without a ledger, a database, or the service that issues its password
+        return []
+    if stored == app.environment:
+        return []
+    error = environment_mismatch(stored, app.environment, opening.path(url) or opening.redact_url(url))
+    hint = HintBuilder(program=MANAGE_COMMAND).apply(error.hint or "")
+    return [checks.Error(f"redrive's {error.message}.", hint=hint, id="redrive.E001")]
+
+
+def _check_retention(**_: object) -> list[Any]:
+    """Warn if workers would keep every finished delivery."""
+    with suppress(Exception):  # only default periods need the ledger, and Django's migrate stores none
+        if (rules := _retention_of_workers()) is not None and rules.shortest is not None:
+            return []
+    message = "redrive's ledger retention is off, so finished jobs and events are kept forever."
+    hint = "Set REDRIVE['OPTIONS']['retention'], such as {'delivered': '30d', 'no_op': '30d', 'cancelled': '30d'}."
+    return [checks.Warning(message, hint=hint, id="redrive.W004")]
+
+
+def _retention_of_workers() -> RetentionRules | None:
+    """Return the periods that ``manage.py redrive worker`` would use, which also reads ``redrive.toml``."""
+    from redrive.config.settings import load
+
+    configured = load()
+    if configured.is_set("retention"):
+        return configured.retention
+    return app.retention if app.has_explicit_retention else configured.default_retention or app.retention

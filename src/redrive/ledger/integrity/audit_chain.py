@@ -138,11 +138,12 @@ def verify_chain(
 ) -> ChainReport:
     """Verify the whole audit chain and compare it with checkpoints. Read-only and safe on a live ledger.
 
-    Raises :class:`EnvironmentMismatch` if a checkpoint belongs to another environment.
+    Raises :class:`EnvironmentMismatch` if a checkpoint names an environment that the ledger did not have at the time.
     """
     sorted_checkpoints = sorted(checkpoints, key=lambda point: point.entry)
+    left_at = ledger.read_sync(_former_environments) if sorted_checkpoints else {}
     for point in sorted_checkpoints:
-        if point.environment != ledger.environment:
+        if point.environment != ledger.environment and point.entry >= left_at.get(point.environment, 0):
             raise EnvironmentMismatch(
                 f"the checkpoint is for environment {point.environment!r}, "
                 f"but the ledger is for {ledger.environment!r}",
@@ -184,6 +185,11 @@ def verify_chain(
         redacted=len(seals.verified),
         new_redactions=seals.crossing(max(digests, default=0)),
     )
+
+
+def _former_environments(tx: Tx) -> dict[str, int]:
+    """Return the ledger's former environments, each with the number of the latest entry that replaced it."""
+    return {before: entry for entry, before in sorted(tx.rows(sql("environment_changes")))}
 
 
 def _read_entries(ledger: Ledger) -> Iterator[Row]:

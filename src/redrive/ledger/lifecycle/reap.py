@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable, Sequence
 
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
@@ -12,6 +13,7 @@ from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle import deadlines
 from redrive.ledger.lifecycle import halt as halt
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.lifecycle.close import (
     StateRow,
     close_one,
@@ -77,6 +79,15 @@ def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
     tx.rows(sql("state_find"), (seq,))  # locks the row
     for lease in tx.rows(sql("reap_lease"), (seq, expired_by)):
         _record_loss(tx, now, lease, 0.0)
+
+
+def abandon(tx: Tx, now: int, seqs: Sequence[int], actor: str, reason: str) -> None:
+    """Cancel deliveries that no worker will ever report on. A running attempt is recorded as lost."""
+    deliveries = lock_deliveries(tx, seqs)
+    cancel(tx, now, deliveries, actor, reason)
+    for delivery in deliveries:
+        if delivery.disposition == Disposition.LEASED:
+            reap_lease(tx, now, delivery.seq, sys.maxsize)
 
 
 def _record_loss(tx: Tx, now: int, lease: Row, jitter_sample: float) -> StateRow | None:

@@ -18,6 +18,7 @@ from redrive.ledger.callers import (
     unsupported_connection_error,
     unwrap_session,
 )
+from redrive.ledger.migrate import check_environment
 from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
 from redrive.ledger.postgres.tx import (
     AsyncpgTx,
@@ -118,13 +119,7 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
 def check_transaction(tx: PostgresTx, stamped: str) -> int:
     """Check that the transaction is on the ledger identified by ``stamped``, and return ledger time."""
     ledger_environment, now, created_at = tx.rows(sql("caller_begin"))[0]
-    environment = stamped.partition("@")[0]
-    if ledger_environment != environment:
-        raise EnvironmentMismatch(
-            f"the ledger belongs to environment {ledger_environment!r}, not {environment!r}",
-            param="environment",
-            hint="nothing was written; check the ledger URL and the environment setting",
-        )
+    check_environment(ledger_environment, stamped.partition("@")[0], "of this connection")
     if f"{ledger_environment}@{created_at}" != stamped:
         raise _wrong_database_error("the ledger")
     return int(now)

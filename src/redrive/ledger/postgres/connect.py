@@ -15,7 +15,6 @@ from weakref import WeakSet
 from redrive.errors import (
     ConfigError,
     Conflict,
-    EnvironmentMismatch,
     InvalidInput,
     LedgerBusy,
     LedgerCorrupt,
@@ -29,6 +28,7 @@ from redrive.errors import (
     TransactionTooLong,
 )
 from redrive.ledger.features import FIRST_USE_HINT
+from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters
 from redrive.process import fork
@@ -433,12 +433,6 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
     ("3D000", NotALedger, "does not exist: there is no such database", "create the database first"),
     ("42501", LedgerError, "denied access to this user", "list the missing privileges with: redrive check"),
     (
-        "RD002",
-        EnvironmentMismatch,
-        "belongs to another environment",
-        "nothing was written; check the ledger URL and the environment setting",
-    ),
-    (
         "RD003",
         InvalidInput,
         "does not match this connection",
@@ -493,6 +487,13 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
             advice = "check host, port, user and database" if is_connecting else "it is safe to retry"
             return LedgerUnavailable(f"ledger {where} cannot be reached: {_message(exc)}", hint=advice)
         state = inferred_state
+    return _error_for_state(state, exc, where)
+
+
+def _error_for_state(state: str, exc: BaseException, where: str) -> RedriveError | None:
+    if state == "RD002":  # the message of check_environment() quotes the ledger's environment, and then the caller's
+        _, stored, _, configured, *_ = _message(exc).split('"')
+        return environment_mismatch(stored, configured, where)
     for prefix, error_class, text, hint in _BY_STATE:
         if state.startswith(prefix):
             return error_class(f"ledger {where} {text}: {_message(exc)}", hint=hint)

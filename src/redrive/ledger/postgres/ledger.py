@@ -26,9 +26,10 @@ from redrive.domain.ports import (
     no_grace_period,
 )
 from redrive.domain.worker_report import WorkerReport
-from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
+from redrive.errors import InvalidInput, LedgerError
 from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.migrate import check_environment
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.accept_batch import write_batch
 from redrive.ledger.postgres.batch_writer import RequestWriter
@@ -130,13 +131,7 @@ class PostgresLedger:
             check(conn, self.url)
             environment, now, created_at = PsycopgTx(conn, self.url.schema).rows(sql("caller_begin"))[0]
         self._transactions.observe(now)
-        if environment != self.environment:
-            raise EnvironmentMismatch(
-                f"ledger {self.url} belongs to environment {environment!r}, but this process is configured for "
-                f"{self.environment!r}",
-                param="environment",
-                hint="nothing was read or changed; check the ledger URL and the environment setting",
-            )
+        check_environment(environment, self.environment, self.where)
         return f"{environment}@{created_at}"
 
     @property

@@ -250,9 +250,9 @@ SELECT destination, count FROM receiver_duplicate
 SELECT 1 FROM {schema}.destination WHERE destination_id = $1::text FOR UPDATE
 
 -- name: destination_remove
--- $1 destination $2 new name $3 reason $4 now
+-- $1 destination $2 new name $3 reason $4 now $5 updated_at
 UPDATE {schema}.destination
-SET name = $2::text, enabled = 0, disabled_at = $4::bigint, disabled_why = $3::text, updated_at = $4::bigint,
+SET name = $2::text, enabled = 0, disabled_at = $4::bigint, disabled_why = $3::text, updated_at = $5::bigint,
     probe_at = NULL, probe_seq = NULL
 WHERE destination_id = $1::text
 

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from redrive.errors import EnvironmentMismatch, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.callers import (
     async_connection_error,
     autocommit_error,
@@ -21,6 +21,7 @@ from redrive.ledger.callers import (
     unsupported_connection_error,
     unwrap_session,
 )
+from redrive.ledger.migrate import check_environment
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.connect import translate
 from redrive.ledger.sqlite.enqueue import advance_clock
@@ -48,7 +49,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
         # Write first to acquire the write lock, so no other writer can commit between our reads and writes.
         now = _poll_for_write_lock(tx, clock) if is_patched() else advance_clock(tx, clock.estimate())
         check_begun_here(path)
-        _check_environment(tx, environment)
+        check_environment(tx.rows(sql("environment"))[0][0], environment, str(path))
         return operation(tx, now)
     except sqlite3.Error as exc:
         raise translate(exc, path) from exc
@@ -140,13 +141,3 @@ def _wrong_database_error(path: Path) -> InvalidInput:
         param="connection",
         hint=f"connect to {path.name}, or enqueue without a connection",
     )
-
-
-def _check_environment(tx: Tx, environment: str) -> None:
-    (name,) = tx.rows(sql("environment"))[0]
-    if name != environment:
-        raise EnvironmentMismatch(
-            f"the ledger belongs to environment {name!r}, not {environment!r}",
-            param="environment",
-            hint="nothing was written; check the ledger URL and the environment setting",
-        )

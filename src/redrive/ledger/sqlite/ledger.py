@@ -51,6 +51,7 @@ from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx, Tx
+from redrive.ledger.sqlite.worker_file import record_worker_file
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tables.event_targets import resolve_destinations
@@ -271,6 +272,7 @@ class SqliteLedger:
         pools: Sequence[str] | None = None,
     ) -> int:
         def operation(tx: RawTx, now: int) -> int:
+            record_worker_file(tx, now, self.path)
             return workers.register(tx, now, name, routes, grants, slots, app_version, webhook_slots, pools)
 
         return await self.writer.run(operation, "worker")

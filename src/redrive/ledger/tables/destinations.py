@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive._compat import lazy_names
@@ -85,19 +85,29 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
 
 
 def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
-    """Disable, unsubscribe and rename a destination, delete its stored secrets, and return its new name.
-
-    Having no subscription means all events, so it gets one that matches none. Older producers honour that too.
-    """
-    name = f"{row.name}{REMOVED_SUFFIX}"
-    if find_by_name(tx, row.tenant, name) is not None:
-        name += f"-{row.destination_id[-8:]}"
-    tx.run(sql("destination_remove"), (row.destination_id, name, reason, now))
-    tx.run(sql("subscription_clear"), (row.destination_id,))
-    tx.run(sql("subscription_insert"), (row.destination_id, f"redrive.removed.{row.destination_id}"))
-    bump_revision(tx)
-    tx.run(sql("stored_secret_clear"), (row.destination_id,))
+    """Remove one destination like :func:`remove_many`, and return its new name."""
+    name = removed_name(row, lambda candidate: find_by_name(tx, row.tenant, candidate) is not None)
+    remove_many(tx, now, [row._replace(name=name, updated_at=now)], reason)
     return name
+
+
+def removed_name(row: DestinationRow, is_taken: Callable[[str], bool]) -> str:
+    """Return the name that a destination gets when it is removed."""
+    name = f"{row.name}{REMOVED_SUFFIX}"
+    return f"{name}-{row.destination_id[-8:]}" if is_taken(name) else name
+
+
+def remove_many(tx: Tx, now: int, renamed: Sequence[DestinationRow], reason: str) -> None:
+    """Disable and unsubscribe destinations, delete their stored secrets, and store each ``name`` and ``updated_at``.
+
+    Having no subscription means all events, so each gets one that matches none. Older producers honour that too.
+    """
+    keys = [(row.destination_id,) for row in renamed]
+    tx.many(sql("destination_remove"), [(row.destination_id, row.name, reason, now, row.updated_at) for row in renamed])
+    tx.many(sql("subscription_clear"), keys)
+    tx.many(sql("subscription_insert"), [(key, f"redrive.removed.{key}") for (key,) in keys])
+    bump_revision(tx)
+    tx.many(sql("stored_secret_clear"), keys)
 
 
 def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:

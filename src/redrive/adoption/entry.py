@@ -1,0 +1,88 @@
+"""The application's methods that change its ledger's environment."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from redrive.producer.producer import Producer
+
+if TYPE_CHECKING:
+    from redrive.adoption.engine import EnvironmentChanger
+    from redrive.adoption.records import EnvironmentChange
+
+_log = logging.getLogger("redrive.ledger")
+
+
+class AdoptionMixin(Producer):
+    """Adds :meth:`adopt_ledger` and :meth:`rename_environment` to an application that has ``cleanup_policies``."""
+
+    @property
+    def cleanup_policies(self) -> Any:
+        """The application's cleanup policies."""
+        raise NotImplementedError
+
+    def adopt_ledger(
+        self,
+        from_environment: str,
+        *,
+        reason: str | None = None,
+        force: bool = False,
+        progress: Callable[[str], None] | None = None,
+        actor: str = "library",
+    ) -> EnvironmentChange:
+        """Give a copy of another environment's ledger this application's environment, and stop all inherited work.
+
+        This permanently cancels unfinished deliveries, batches, replays and sweeps, drops ``after_delete`` jobs, pauses
+        run-time schedules, removes webhook destinations and revokes tokens. If it is interrupted, call it again.
+
+        Args:
+            from_environment: The environment from which the ledger was copied, such as ``production``.
+            reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            force: Accept a database in which workers or sweeps have run, such as a disk snapshot.
+            progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
+            actor: Who adopts the ledger. An ``Actor`` must be an admin of all tenants.
+
+        Raises:
+            Conflict: Workers are using the ledger, it is not a fresh copy, or it does not belong to
+                ``from_environment``.
+        """
+        changer = self._environment_changer(from_environment, reason, progress, actor)
+        return changer.adopt(self.cleanup_policies.known, force=force)
+
+    def rename_environment(
+        self,
+        from_environment: str,
+        *,
+        reason: str | None = None,
+        progress: Callable[[str], None] | None = None,
+        actor: str = "library",
+    ) -> EnvironmentChange:
+        """Give the ledger this application's environment, and keep its work. For a copy, use :meth:`adopt_ledger`.
+
+        Args:
+            from_environment: The ledger's current environment, such as ``development``.
+            reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
+            actor: Who renames the environment. An ``Actor`` must be an admin of all tenants.
+
+        Raises:
+            Conflict: Workers are using the ledger, or it does not belong to ``from_environment``.
+        """
+        return self._environment_changer(from_environment, reason, progress, actor).rename()
+
+    def _environment_changer(
+        self, from_environment: str, reason: str | None, progress: Callable[[str], None] | None, actor: str
+    ) -> EnvironmentChanger:
+        from redrive.adoption.engine import EnvironmentChanger
+
+        return EnvironmentChanger(
+            url=self.place,
+            previous_environment=from_environment,
+            environment=self.environment,
+            reason=reason,
+            actor=actor,
+            clock=self._clock,
+            progress=progress or _log.info,
+        )

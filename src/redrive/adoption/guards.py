@@ -1,0 +1,93 @@
+"""The checks that precede a change of the environment. They only read, and accept a ledger of any earlier release."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from redrive.domain.units import SECOND
+from redrive.errors import Conflict
+from redrive.ledger import opening
+from redrive.ledger.migrate import Progress
+from redrive.ledger.sqlite.clock import wall_us
+from redrive.ledger.sqlite.connect import path_of
+from redrive.ledger.sqlite.worker_file import is_worker_file
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tx import Tx
+from redrive.worker.heartbeat import MAX_INTERVAL_S
+
+SILENCE_US: Final = int(2 * MAX_INTERVAL_S + 5) * SECOND
+"""Time within which every live worker writes a heartbeat, even an idle one that skips every second beat."""
+_POLL_S: Final = 0.25
+_MAX_NAMED_WORKERS: Final = 5
+
+
+class WorkerHeartbeat(NamedTuple):
+    """The latest heartbeat of a worker that has not reported a shutdown."""
+
+    seen_at: int
+    worker: str
+    host: str
+    pid: int
+
+
+class HeartbeatBaseline(NamedTuple):
+    """The heartbeats since a ledger time. A copy inherits them, so only a further one shows that a worker is alive."""
+
+    since: int
+    heartbeats: frozenset[WorkerHeartbeat]
+
+    def refuse_live_workers(self, tx: Tx, where: str) -> frozenset[WorkerHeartbeat]:
+        """Raise :class:`Conflict` if there is a further heartbeat. Return those whose workers have not stopped."""
+        heartbeats = _read_heartbeats(tx, self.since)
+        if live := sorted(heartbeats - self.heartbeats):
+            names = ", ".join(f"PID {beat.pid} on {beat.host}" for beat in live[:_MAX_NAMED_WORKERS])
+            raise Conflict(
+                f"workers are using ledger {where}: {names}",
+                param="ledger",
+                hint="check that this is the intended database; if it is, stop its workers and try again",
+            )
+        return heartbeats
+
+
+def _read_heartbeats(tx: Tx, since: int) -> frozenset[WorkerHeartbeat]:
+    rows = tx.rows(sql("workers_seen"), (since, sys.maxsize))
+    return frozenset(WorkerHeartbeat(seen_at, name, host, pid) for name, host, pid, *_, seen_at in rows)
+
+
+def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, progress: Progress) -> HeartbeatBaseline:
+    """Watch the recent heartbeats until they expire. Raise :class:`Conflict` as soon as a worker sends another."""
+    timer = clock or (lambda: time.monotonic_ns() // 1000)
+    with opening.unchecked_reader(url) as tx:
+        since = (clock() if clock else ledger_now(tx, wall_us())) - SILENCE_US
+        baseline = HeartbeatBaseline(since, _read_heartbeats(tx, since))
+        if not baseline.heartbeats:
+            return baseline
+        wait_us = min(max(baseline.heartbeats).seen_at - since, SILENCE_US)  # the source's clock may be ahead
+        deadline = timer() + wait_us
+        progress(f"waiting up to {wait_us // SECOND + 1} seconds to confirm that the ledger's workers are not running")
+        while True:
+            has_expired = timer() > deadline
+            if not baseline.refuse_live_workers(tx, where) or has_expired:
+                return baseline
+            time.sleep(_POLL_S)
+
+
+def refuse_original(url: str, where: str, environment: str) -> None:
+    """Raise :class:`Conflict` if workers have run in this very database, although none may be running now."""
+    with opening.unchecked_reader(url) as tx:
+        is_postgres = tx.dialect == "postgres"
+        if tx.rows(sql("workers_ran_here"))[0][0] if is_postgres else is_worker_file(tx, path_of(url)):
+            raise original_error(f"ledger {where}", "workers", environment)
+
+
+def original_error(database: str, activity: str, environment: str) -> Conflict:
+    """Return the error for a database that does not look like a copy, because ``activity`` has run in it."""
+    return Conflict(
+        f"{database} is not a fresh copy: {activity} have run in it, so it may be {environment}'s own",
+        param="force",
+        hint="nothing was changed; check the URL. If you are certain that this is a copy, such as a disk snapshot, "
+        "pass --force",
+    )

@@ -1,0 +1,117 @@
+"""``ledger adopt`` and ``ledger rename-environment``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.output import Output, plural
+from redrive.cli.session import CliSession
+from redrive.process.dry_run import describe_change
+
+if TYPE_CHECKING:
+    from redrive.adoption.records import EnvironmentChange
+
+FromEnvironment = Annotated[
+    str, typer.Option("--from", help="Environment to which the ledger belongs now, such as production", metavar="NAME")
+]
+Force = Annotated[
+    bool, typer.Option("--force", help="Accept a database in which workers have run, such as a disk snapshot")
+]
+_RECORDS: Final = {
+    "deliveries": ("unfinished deliveries", "cancel"),
+    "batches": ("open batches", "cancel without callbacks"),
+    "replays": ("replays and plans", "end"),
+    "schedules": ("run-time schedules", "pause"),
+    "destinations": ("destinations and endpoints", "remove"),
+    "tokens": ("tokens, links and sessions", "revoke"),
+    "sweeps": ("unfinished sweeps", "cancel"),
+    "after_delete_jobs": ("after_delete jobs in the outbox", "drop"),
+    "archives": ("archived batches with after_delete jobs", "drop the jobs"),
+}
+"""The label of each kind of record, and what an adoption does with it."""
+
+
+def adopt(
+    session: CliSession,
+    from_environment: FromEnvironment,
+    reason: WhyNot = None,
+    yes: Yes = False,
+    force: Force = False,
+) -> int | None:
+    """Give a copied ledger the configured environment, and stop its inherited work. Without --reason, only previews.
+
+    Run this on a restored dump or a copied file, with the copy's own configuration. It cancels unfinished work, removes
+    webhook destinations, pauses run-time schedules and revokes tokens. History stays. This cannot be undone. If the
+    command is interrupted, run it again.
+
+    Example: redrive ledger adopt --from production --environment staging --reason "weekly refresh"
+    """
+    change = partial(session.app(handlers=True).adopt_ledger, from_environment, force=force)
+    return _preview_and_change(session, change, reason, yes=yes, keeps_work=False)
+
+
+def rename_environment(
+    session: CliSession, from_environment: FromEnvironment, reason: WhyNot = None, yes: Yes = False
+) -> int | None:
+    """Give the ledger the configured environment, and keep its work. Without --reason, only previews.
+
+    Stop the workers first. Never use this on a copy, which would repeat the original's jobs and webhooks. For a copy,
+    run: redrive ledger adopt
+
+    Example: redrive ledger rename-environment --from development --environment production --reason "first release"
+    """
+    change = partial(session.app().rename_environment, from_environment)
+    return _preview_and_change(session, change, reason, yes=yes, keeps_work=True)
+
+
+def _preview_and_change(
+    session: CliSession, change: Callable[..., EnvironmentChange], reason: str | None, *, yes: bool, keeps_work: bool
+) -> int:
+    output = session.out
+    if reason is not None:
+        check_reason(reason)
+    preview = change(progress=output.note, actor=session.actor)
+    if reason is None or (output.is_table and not yes):
+        _print_change(output, preview, keeps_work=keeps_work)
+    if reason is None:
+        output.note("preview only; pass --reason to change the environment")
+        return 0
+    describe_change(preview=preview.as_dict())
+    names = f"from {preview.previous_environment!r} to {preview.environment!r}"
+    question = (
+        f"rename the environment of ledger {preview.ledger} {names}? If this is a copy, its work will run twice."
+        if keeps_work
+        else f"move ledger {preview.ledger} {names}, and permanently cancel its work and remove its destinations?"
+    )
+    output.confirm(question, yes=yes)
+    _print_change(output, change(reason=reason, progress=output.note, actor=session.actor), keeps_work=keeps_work)
+    return 0
+
+
+def _print_change(output: Output, change: EnvironmentChange, *, keeps_work: bool) -> None:
+    if not output.is_table:
+        output.document(change.as_dict())
+        return
+    rows = [
+        [label, f"{change.counts[kind]:,}", "keep" if keeps_work else action]
+        for kind, (label, action) in _RECORDS.items()
+        if change.counts.get(kind)
+    ]
+    if rows:
+        output.table(["RECORDS", "COUNT", "ACTION"], rows, right=["COUNT"])
+    if change.swept_databases:
+        output.line(f"the sweeps and archives are in {', '.join(change.swept_databases)}")
+    if change.state == "done":
+        output.line(f"ledger {change.ledger} now belongs to environment {change.environment!r}", style="bold")
+        return
+    if change.migrations:
+        output.line(f"would apply {plural(change.migrations, 'migration')}; the ledger's records cannot be counted yet")
+    output.line(
+        f"ledger {change.ledger} would move from environment {change.previous_environment!r} to {change.environment!r}",
+        style="bold",
+    )
