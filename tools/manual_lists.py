@@ -58,6 +58,8 @@ AUDIT_DETAILS = {
     "gate.paused gate.resumed": "Limit scope, such as `tenant acme` | The end time, and whether deliveries age",
     "gate.trial_requested": "Destination with an open circuit breaker |",
     "gate.unblocked": "Limit scope | The block or open circuit breaker",
+    "ledger.adoption_started": "`ledger` | The new environment, and the counts of the inherited records",
+    "ledger.adopted ledger.renamed": "`ledger` | Old and new environment",
     "ledger.copied ledger.reopened": "`ledger` | The target of a copy",
     "ledger.flushed": "`ledger` | The deleted counts",
     "limit.cleared limit.set": "Limit scope | The limits",

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from redrive.adoption.entry import AdoptionMixin
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
@@ -79,7 +80,9 @@ _RETENTION_NOTE = (
 
 
 @constructor_reports_wrong_types
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin):
+class Redrive(
+    TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin, AdoptionMixin
+):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,

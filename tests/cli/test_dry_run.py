@@ -36,7 +36,7 @@ READ_ONLY: Final = {
 """At most, these write a report to a file that the user names, or record a read of payloads in the audit log."""
 LONG_RUNNING: Final = {"up", "worker", "worker relay"}
 NEEDS_BROKER: Final = {"queue setup", "dead import", "dead peek"}
-NEEDS_TWO_DATABASES: Final = {"ledger copy", "ledger reopen"}
+NEEDS_TWO_DATABASES: Final = {"ledger copy", "ledger reopen", "ledger adopt", "ledger rename-environment"}
 CLEANUP: Final = POLICY + 'archive = "7d"\nmax_share = 0.5\n'
 
 

@@ -40,6 +40,8 @@ DATABASE_ONLY_COMMANDS: Final = {
     "backup": ("copy.db",),
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
+    "ledger adopt": ("--from", "production"),
+    "ledger rename-environment": ("--from", "production"),
     "ledger rekey": (),
     "audit export": (),
     "sweep export": (SWEEP,),
