@@ -35,6 +35,7 @@ def active_records(app):
 def test_repeatedly_interrupted_adoption_keeps_the_copy_closed_until_it_finishes(rig, url, request, monkeypatch):
     rig.populate("acme", "zenith")
     monkeypatch.setattr(steps, "PAGE_SIZE", 3)
+    inherited = rig.app.ledger.read_sync(steps.count_active_records)
     ledger_type = type(rig.app.ledger)
     transact = ledger_type.transact_sync
 
@@ -63,7 +64,7 @@ def test_repeatedly_interrupted_adoption_keeps_the_copy_closed_until_it_finishes
         assert staging.operations.verify().problems == ()
         assert staging.audit.verify().ok
         entries = [entry for entry in staging.audit.export() if entry.target == "ledger"]
-        assert json.loads(entries[0].after)["deliveries"] == 10
+        assert json.loads(entries[0].after)["deliveries"] == inherited["deliveries"] > 0
         assert [(entry.before, entry.after) for entry in entries if entry.action == "ledger.adopted"] == [
             ("development", "staging")
         ]

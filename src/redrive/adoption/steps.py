@@ -14,7 +14,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt, reservations
 from redrive.ledger.lifecycle.reap import abandon
 from redrive.ledger.limits.destination_state import close_breaker
-from redrive.ledger.maintenance.swept_databases import read_locations, update_locations
+from redrive.ledger.maintenance.swept_databases import forget_databases, read_databases
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tables import batches, destinations, redrives
@@ -172,5 +172,5 @@ def reset_health(adoption: Adoption) -> None:
 
 def forget_swept_databases(adoption: Adoption) -> None:
     """Forget where cleanup policies have swept, unless that is the ledger's own database."""
-    elsewhere = [policy for policy, database in read_locations(adoption.ledger).items() if database is not None]
-    update_locations(adoption.ledger, {}, forget=elsewhere)
+    elsewhere = [database for database in read_databases(adoption.ledger) if database.location is not None]
+    forget_databases(adoption.ledger, elsewhere)
