@@ -146,6 +146,7 @@ POLICY: Final = Table(
     "redrive_policy",
     MetaData(),  # installations of earlier releases lack this table
     *(_required_column(name, Text) for name in ("policy", "table_name", "definition", "relations")),
+    Column("origin", Text),  # shows whether the OIDs in relations are of this database: see sql/policy_records.sql
 )
 """The installed policies and their resolved tables. See :mod:`redrive.cleanup.policy_records`."""
 
