@@ -205,10 +205,9 @@ class _DroppedTables:
         missing = {step.parent for step in owner.path if not self._exists(step.parent)}
         outside = {record.tables.get(table, table) for table in missing - {node.table for node in record.nodes}}
         lost = [link for link in recorded_links(record) if link.kind == "owner" and link.parent in outside]
-        # SQLite does not tell whether the owner's table was renamed.
         if (
             lost
-            and (owner.table not in missing or not self._catalog.is_postgres)
+            and not (owner.table in missing and self._was_dropped(owner.table))
             and self._remaining(owner.protections)
         ):
             raise lost_holds_error(record.policy.name, dict.fromkeys(lost, record.policy.name))
@@ -224,10 +223,14 @@ class _DroppedTables:
             if isinstance(holds, RowHold) or self._exists(holds.table):
                 has_tenant = all(self._exists(link.parent) for link in tenant_links)
                 remaining.append(protection if has_tenant else replace(protection, tenant=None, same_tenant=None))
-            elif not self._catalog.is_postgres:  # SQLite does not tell whether the table was renamed
+            elif not self._was_dropped(holds.table):
                 message = f"there is no hold table {holds.table}"
                 raise ConfigError(message, param="holds", hint=way_out(self._record.policy.name))
         return tuple(remaining)
+
+    def _was_dropped(self, table: str) -> bool:
+        """Return whether a table is known not to have been renamed. SQLite and restored dumps do not tell."""
+        return self._record.current_names.get(table, table) is None
 
     def _exists(self, table: str) -> bool:
         """Return whether a recorded table still exists. If so, add it to the graph."""

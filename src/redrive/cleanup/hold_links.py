@@ -202,6 +202,7 @@ class LiveLinks:
         recorded = {table for link in links for table in (link.table, link.parent)}
         vanished = {table for table in recorded if not catalog.has_table(table)}
         tracked = {table: record.current_names[name] for name, table in record.tables.items()}
+        tracked = {table: current for table, current in tracked.items() if not current or catalog.has_table(current)}
         names = {table: current for table in vanished if (current := tracked.get(table))}
         for policy in self._policies if vanished else ():
             for installed in catalog.policy_records.get(policy.name, ()):

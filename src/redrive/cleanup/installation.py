@@ -20,7 +20,7 @@ from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
 from redrive.cleanup.lost_holds import describe_links, record_new_links, record_policies
 from redrive.cleanup.policy import Holds, RetentionPolicy
-from redrive.cleanup.policy_records import PolicyRecord, blank_policy, write_records
+from redrive.cleanup.policy_records import PolicyRecord, blank_policy, write_record
 from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import build_graph, guarded_tables
@@ -150,7 +150,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     statements += [*source_statements, *triggers.record(trigger_users)]
     adopted = _unrecorded_archives(catalog, set(forget) - set(guards))
     record_statements, retired_links = record_policies(catalog, ddl, policies, graphs, forget)
-    statements += [*record_statements, *write_records(ddl, adopted, catalog.policy_records)]
+    statements += [*record_statements, *(sql for record in adopted for sql in write_record(ddl, record, None))]
     forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted} | set(retired_links)
     return SchemaChange(

@@ -20,8 +20,8 @@ from redrive.cleanup.policy_records import (
     PolicyRecord,
     blank_policy,
     build_record,
-    write_links,
-    write_records,
+    upgrade_records_table,
+    write_record,
 )
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.table_resolution import record_of
@@ -99,6 +99,11 @@ def _link_states(live: LiveLinks, record: PolicyRecord | None) -> _LinkStates:
     return _LinkStates(set(filter(None, successors.values())), {link for link in links if successors[link] is None})
 
 
+def write_links(ddl: Ddl, record: PolicyRecord, links: Iterable[HoldLink]) -> list[str]:
+    """Return the statement that replaces only the links of a stored record, unless they are unchanged."""
+    return write_record(ddl, replace(record, hold_links=sorted(links)), record)
+
+
 def record_new_links(catalog: SchemaCatalog, ddl: Ddl, graph: Graph) -> list[str]:
     """Return the statements that add a policy's current links to its record, if it has one."""
     record, live = record_of(catalog, graph.policy), LiveLinks(catalog, graph.policy)
@@ -125,8 +130,12 @@ def record_policies(
     retired = {name: links for name in forget if (links := _retired_by(catalog, name, surveyed))}
     ended = set[HoldLink]().union(*retired.values())
 
-    statements = [statement for graph in graphs for statement in _record_graph(catalog, ddl, graph, ended, forget)]
+    statements = upgrade_records_table(catalog.db, ddl)
+    statements += [statement for graph in graphs for statement in _record_graph(catalog, ddl, graph, ended, forget)]
     installed = {(graph.policy.name, graph.policy.table) for graph in graphs}
+    for record in _all_records(catalog):
+        if (record.policy.name, record.policy.table) not in installed:
+            statements += write_record(ddl, record, record)
     for record, (intact, broken) in surveyed:
         name = record.policy.name
         if name in forget and name not in by_name and record.policy.archive_us is None:
@@ -162,4 +171,4 @@ def _record_graph(
         return write_links(ddl, record, links | intact)  # the recorded nodes still describe the archives' holds
     if intact - links and not forget and has_undeclared_holds(catalog.db, graph.policy):
         links |= intact
-    return write_records(ddl, [replace(build_record(graph), hold_links=sorted(links))], catalog.policy_records)
+    return write_record(ddl, replace(build_record(graph), hold_links=sorted(links)), record)

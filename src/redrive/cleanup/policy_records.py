@@ -7,18 +7,17 @@ It also shows when a migration has cut rows off from their holds: see :mod:`redr
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import quote_table
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via
-from redrive.cleanup.tables import POLICY, compose, dialect_of, statement
+from redrive.cleanup.tables import POLICY, compose, dialect_of, missing_columns, statement
 
 _CLASSES: Final[dict[str, type]] = {
     "policy": RetentionPolicy,
@@ -77,9 +76,14 @@ class PolicyRecord:
     tables: Mapping[str, str] = field(default_factory=dict)
     """The qualified name that each table name resolved to. Empty on SQLite."""
     current_names: Mapping[str, str | None] = field(default_factory=dict)
-    """The qualified name that each of those tables has now, or None if it was dropped."""
+    """The last known name of each of those tables, or None if it is known to have been dropped.
+
+    In a restored dump, a table is not followed until the next installation, so it may have another name by now.
+    """
     hold_links: Sequence[HoldLink] | None = None
     """The links through which holds reach its rows, including broken ones. None in a record that 0.7.0 wrote."""
+    is_stale: bool = False
+    """Whether the stored row must be written again, because its tables were renamed, dropped or restored."""
 
     @property
     def swept_table(self) -> str:
@@ -89,7 +93,8 @@ class PolicyRecord:
     def dumps(self) -> str:
         """Return the stored definition."""
         definition = {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}
-        return json.dumps({**definition, "hold_links": self.hold_links}, default=_encode)
+        definition |= {"current_names": list(self.current_names.items()), "hold_links": self.hold_links}
+        return json.dumps(definition, default=_encode)
 
 
 def blank_policy(name: str, table: str = "", database: str | None = None) -> RetentionPolicy:
@@ -136,33 +141,36 @@ def read_records(db: Connection, *, all_installations: bool = False) -> dict[str
     for row in db.exec_driver_sql(query, execution_options={"no_parameters": True}) if tables else ():
         definition = json.loads(row.definition, object_hook=_decode)
         policy, names = definition["policy"], dict(definition["tables"])
-        current_names = dict(zip(names, row.current_names or (), strict=True))
+        stored_names = dict(definition.get("current_names", names))
+        tracked_names = zip(names, row.current_names or (), strict=True)
+        current_names = stored_names | {name: current for name, current in tracked_names if current != ""}
         links = definition.get("hold_links")
         links = links and [HoldLink(*map(_frozen, link)) for link in links]
-        record = PolicyRecord(policy, definition["nodes"], names, current_names, links)
+        is_stale = not row.is_original or current_names != stored_names
+        record = PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale)
         records.setdefault(policy.name, []).append(record)
     return records
 
 
-def write_records(
-    ddl: Ddl, records: Sequence[PolicyRecord], stored: Mapping[str, Sequence[PolicyRecord]]
-) -> Iterator[str]:
-    """Yield the statements that store the ``records`` that differ from the ``stored`` ones."""
-    table = ddl.qualified(POLICY)
-    for record in records:
-        key, definition = {"policy": record.policy.name, "table_name": record.policy.table}, record.dumps()
-        earlier = stored.get(record.policy.name, ())
-        if not any(other.dumps() == definition and other.current_names == record.tables for other in earlier):
-            relations = ",".join(json.dumps(quote_table(name), ensure_ascii=False) for name in record.tables.values())
-            yield ddl.render(sa.delete(table).filter_by(**key))
-            yield ddl.render(sa.insert(table).values(**key, definition=definition, relations=f"{{{relations}}}"))
+def upgrade_records_table(db: Connection, ddl: Ddl) -> list[str]:
+    """Return the statement that converts the ``regclass`` values of 0.7.0. Every record must then be written again."""
+    is_outdated = ddl.schema and ddl.exists(POLICY) and missing_columns(db, [POLICY])
+    return [ddl.render_template("upgrade_policy", table=ddl.name(POLICY))] if is_outdated else []
 
 
-def write_links(ddl: Ddl, record: PolicyRecord, links: Iterable[HoldLink]) -> list[str]:
-    """Return the statement that replaces only the links of a stored record, unless they are unchanged."""
-    definition = replace(record, hold_links=sorted(links)).dumps()
-    update = sa.update(ddl.qualified(POLICY)).filter_by(policy=record.policy.name, table_name=record.policy.table)
-    return [] if definition == record.dumps() else [ddl.render(update.values(definition=definition))]
+def write_record(ddl: Ddl, record: PolicyRecord, stored: PolicyRecord | None) -> list[str]:
+    """Return the statement that stores a record in place of the ``stored`` one, unless that is up to date."""
+    if stored and not stored.is_stale and stored.dumps() == record.dumps():
+        return []
+    table, key = ddl.qualified(POLICY), {"policy": record.policy.name, "table_name": record.policy.table}
+    names = ddl.render(sa.literal(json.dumps(list(record.current_names.values()))))
+    write = sa.update(table).filter_by(**key) if stored else sa.insert(table).values(key)
+    write = write.values(
+        definition=record.dumps(),
+        relations=sa.literal_column(ddl.render_template("policy_relations", names=names)),
+        origin=sa.literal_column(ddl.render_template("policy_origin", table=ddl.render(sa.literal(ddl.name(POLICY))))),
+    )
+    return [ddl.render(write)]
 
 
 def _encode(instance: Any) -> dict[str, Any]:

@@ -1,13 +1,15 @@
 -- The installed policies, and the tables that their names resolve to.
 
 -- name: create_policy (postgres)
--- A regclass follows its table through renames, dumps and upgrades. Existing workers need no new grant.
+-- `relations` follow the tables through renames. A regclass would keep a dump that omits one of them from restoring.
+-- Existing workers need no new grant.
 CREATE TABLE <schema>.redrive_policy (
     policy text NOT NULL,
     table_name text NOT NULL,
     definition text NOT NULL,
-    relations regclass[] NOT NULL,
-    id uuid PRIMARY KEY DEFAULT gen_random_uuid()
+    relations oid[] NOT NULL,
+    id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+    origin text
 );
 GRANT SELECT ON <schema>.redrive_policy TO PUBLIC;
 
@@ -17,19 +19,45 @@ CREATE TABLE redrive_policy (
     table_name TEXT NOT NULL,
     definition TEXT NOT NULL,
     relations TEXT NOT NULL,
+    origin TEXT,
     PRIMARY KEY (policy, table_name)
 );
 
+-- name: upgrade_policy (postgres)
+ALTER TABLE <table> ALTER relations TYPE oid[]
+
+-- name: policy_relations (postgres)
+-- The OID of each table in a JSON array of qualified names, or NULL if there is no such table.
+ARRAY(
+    SELECT (SELECT pg_class.oid FROM pg_class JOIN pg_namespace AS space ON space.oid = relnamespace
+            WHERE nspname = split_part(name, '.', 1) AND relname = split_part(name, '.', 2))
+    FROM json_array_elements_text(<names>) WITH ORDINALITY AS recorded (name, place) ORDER BY place)
+
+-- name: policy_relations (sqlite)
+'{}'
+
+-- name: policy_origin (postgres)
+-- The tableoid and xmin of the row that is being written. A physical copy keeps both, as it keeps the OIDs in
+-- `relations`. Restoring a dump changes them.
+concat(CAST(CAST(<table> AS regclass) AS oid), ':', CAST(pg_current_xact_id() AS xid))
+
+-- name: policy_origin (sqlite)
+''
+
 -- name: policy_records (postgres)
--- A template. The current name of a dropped table is NULL.
-SELECT definition, ARRAY(
-    SELECT (SELECT nspname || '.' || relname FROM pg_class JOIN pg_namespace AS space ON space.oid = relnamespace
-            WHERE pg_class.oid = relation)
+-- A template. A current name is NULL if the table was dropped, and empty if the table is not tracked. A table that
+-- 0.7.0 created has regclass values, and no column `origin`.
+SELECT definition, is_original, ARRAY(
+    SELECT CASE WHEN relation IS NULL OR NOT (is_original OR pg_typeof(relation) = CAST('regclass' AS regtype)) THEN ''
+        ELSE (SELECT nspname || '.' || relname FROM pg_class JOIN pg_namespace AS space ON space.oid = relnamespace
+              WHERE pg_class.oid = relation) END
     FROM unnest(relations) WITH ORDINALITY AS recorded (relation, place) ORDER BY place) AS current_names
-FROM {table}
+FROM {table} AS stored, LATERAL (
+    SELECT to_jsonb(stored) ->> 'origin' IS NOT DISTINCT FROM concat(stored.tableoid, ':', stored.xmin)
+) AS checked (is_original)
 
 -- name: policy_records (sqlite)
-SELECT definition, NULL AS current_names FROM {table}
+SELECT definition, true AS is_original, NULL AS current_names FROM {table}
 
 -- name: policy_tables (postgres)
 -- The readable redrive_policy tables of all installations in the database.
