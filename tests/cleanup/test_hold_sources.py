@@ -155,6 +155,22 @@ def test_forget_reports_the_sources_that_it_ends(swept: Swept, caplog: pytest.Lo
     assert ("table=hold" in caplog.text, re.findall(r"--forget (\S+)", caplog.text)) == (True, ["misspelled"])
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("refused_key", ["id", "at"])
+@pytest.mark.full_except("sqlite-at")
+def test_a_refused_key_is_corrected_without_retiring_its_holds(swept: Swept, refused_key: str) -> None:
+    create_tables(swept)
+    swept.do(
+        "CREATE TABLE memo (id INTEGER NOT NULL, tenant TEXT NOT NULL, at TIMESTAMP, PRIMARY KEY (tenant, id))",
+        "CREATE INDEX memo_age ON memo (tenant, at, id)",
+        "INSERT INTO memo VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
+    )
+    assert swept.findings(swept={**NOTES, "table": "memo", "key": refused_key})
+    with swept.app(swept={**NOTES, "table": "memo", "key": ["tenant", "id"]}) as app:
+        sweep(app)
+    assert swept.notes("memo") == [1]
+
+
 @pytest.mark.full
 def test_a_sweep_records_a_source_that_was_never_installed_or_already_retired(swept: Swept) -> None:
     create_tables(swept)
@@ -244,7 +260,7 @@ def test_a_child_that_no_installation_recorded_is_assumed(swept: Swept, change: 
         swept.do("ALTER TABLE line RENAME note TO record_id", "ALTER TABLE line ADD record_type TEXT DEFAULT 'Note'")
     notes = {**NOTES, "children": [{"table": "line", "column": column, "where": "true"}]}
     with swept.app(notes=notes, swept=LINES) as app:
-        swept.do("DROP TABLE redrive_hold_source")  # as earlier releases installed it
+        swept.do("DROP TABLE redrive_policy")  # as earlier releases installed it
         assert not any(finding.stops for finding in app.sweeps.check())
     assert_refused_until_retired(swept, CHANGES[change][1])
 
@@ -255,6 +271,6 @@ def test_a_sweep_shows_that_a_table_was_no_child(swept: Swept, policy: str) -> N
     create_tables(swept)
     with swept.app(notes=NOTES, swept=LINES) as app:
         sweep(app, policy)
-        swept.do("DROP TABLE redrive_hold_source")
+        swept.do("DROP TABLE redrive_policy")
         app.sweeps.install()
         assert not any(finding.stops for finding in app.sweeps.check())

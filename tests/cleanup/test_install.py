@@ -21,7 +21,6 @@ POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "1y", "holds
 TABLES = (
     "redrive_guard",
     "redrive_hold_change",
-    "redrive_hold_source",
     "redrive_policy",
     "redrive_partition",
     "redrive_receipt",

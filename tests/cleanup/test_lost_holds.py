@@ -400,26 +400,28 @@ def test_archived_rows_neither_expire_nor_are_erased_after_a_link_is_lost(swept:
         end_undo_period(swept)
         upkeep(app)
         report = app.sweeps.erase("acme", reason="request")
-        assert (report.erased, ["file(" in problem for problem in report.problems]) == (0, [True])
+        # The record still shows how the rows of a dropped child table inherited the hold.
+        problems = [] if change == "child_table" else [True]
+        assert (report.erased, ["file(" in problem for problem in report.problems]) == (0, problems)
         assert any(finding.stops and "file(" in finding.what for finding in app.sweeps.check())
         app.sweeps.install(forget=["swept"])
         assert app.sweeps.erase("acme", reason="request").erased == 1
 
 
 @pytest.mark.full
-def test_a_role_that_cannot_record_a_new_path_warns_and_sweeps(
-    swept_postgres: Swept, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_role_that_cannot_record_a_new_path_sweeps_only_after_an_installation(swept_postgres: Swept) -> None:
     swept, path = swept_postgres, PATHS["second_step"]
     create(swept, path)
     set_key(swept, "file", None)
     install(swept, path.policies)
     set_key(swept, "file", "matter")
     with role_url(swept, "ALL ON note, file, matter, redrive_sweep, redrive_partition, redrive_receipt") as url:
+        with pytest.raises(ConfigError, match=re.escape("file(link)")):
+            sweep(replace(swept, url=url), path.policies)
+        install(swept, path.policies)
         assert sweep(replace(swept, url=url), path.policies) == [1]
-    assert "file(link)" in caplog.text
     set_key(swept, "file", None)
-    assert_refused_until_retired(swept, path.policies, "note.ref")
+    assert_refused_until_retired(swept, path.policies, "file(link)")
 
 
 EARLIER_RELEASE = """
@@ -438,7 +440,7 @@ with Redrive(sys.argv[1], cleanup=json.loads(sys.argv[2])) as app:
     [
         ("0.7.0", False, "app.sweeps.install()", "file(link)"),
         ("0.7.0", True, "app.sweeps.install(); app.sweeps.run('swept')", "file(link)"),
-        ("0.6.0", False, "app.sweeps.install(); app.sweeps.run('swept')", "note.ref"),
+        ("0.6.0", False, "app.sweeps.install(); app.sweeps.run('swept')", "note(ref)"),
     ],
     ids=["0.7.0", "rolling", "0.6.0"],
 )

@@ -32,7 +32,7 @@ def restored(swept: Swept, postgres: PostgresServer, folder: Path, *options: str
 
 def current_names(swept: Swept) -> dict[str, str | None]:
     with swept.engine.begin() as db:
-        return dict(read_records(db)["notes"][0].current_names)
+        return dict(read_records(db)[0].current_names)
 
 
 def test_dump_without_a_swept_table_restores(swept_postgres: Swept, postgres: PostgresServer, tmp_path: Path) -> None:

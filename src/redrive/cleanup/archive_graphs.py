@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -18,20 +18,14 @@ from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.archived_references import read_archive
 from redrive.cleanup.columns import TEXT, Types
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
-from redrive.cleanup.hold_links import recorded_links
-from redrive.cleanup.hold_sources import (
-    active_definitions,
-    check_hold_sources,
-    with_recorded_holds,
-    without_retired_holds,
-)
-from redrive.cleanup.lost_holds import check_hold_links, lost_holds_error
-from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, format_terms
+from redrive.cleanup.hold_history import with_earlier_links
+from redrive.cleanup.hold_sources import lost_links, refuse_lost_links
+from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold
 from redrive.cleanup.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.schema import build_graph
-from redrive.cleanup.table_resolution import check_search_path, follow_tables
+from redrive.cleanup.table_resolution import check_search_path, follow_tables, map_holds
 from redrive.errors import ConfigError
 
 
@@ -57,11 +51,12 @@ def resolve_archive(
     A removed ``policy`` is blank, apart from its database and its peers.
     """
     catalog = SchemaCatalog(db)
-    records = catalog.policy_records.get(policy.name, [])
+    installed = [record for record in with_earlier_links(catalog, [policy]) if record.policy.table]
+    records = [record for record in installed if record.policy.name == policy.name]
     for record in () if policy.table else records:
         check_search_path(catalog, record)
     recorded = [
-        replace(without_retired_holds(db, record.policy), database=policy.database, peers=policy.peers)
+        replace(_without_retired_holds(record), database=policy.database, peers=policy.peers)
         for record in records
         if record.nodes
     ]
@@ -73,7 +68,7 @@ def resolve_archive(
     # If the table has vanished, the policy's new table is taken for its new name.
     for table in (swept_table, current_table or next(iter(by_table), "")):
         if table in by_table:
-            return _resolve_live(catalog, by_table[table], parts)
+            return _resolve_live(catalog, by_table[table], installed, parts)
     for record in records:
         table = record.nodes[0].table if record.nodes else record.policy.table
         if table == swept_table and (record.nodes or current_table is None):
@@ -93,21 +88,60 @@ def way_out(policy: str) -> str:
     )
 
 
-def _resolve_live(catalog: SchemaCatalog, policy: RetentionPolicy, parts: Sequence[StoredPart]) -> ArchiveGraph:
+def _without_retired_holds(record: PolicyRecord) -> RetentionPolicy:
+    return map_holds(record.policy, lambda holds: holds if record.has_source(holds) else None)
+
+
+def _resolve_live(
+    catalog: SchemaCatalog, policy: RetentionPolicy, records: Sequence[PolicyRecord], parts: Sequence[StoredPart]
+) -> ArchiveGraph:
     # The rows were deleted, even if the policy now has another action.
-    policy = with_recorded_holds(catalog, replace(policy, anonymise=(), soft_delete=None))
+    policy = replace(policy, anonymise=(), soft_delete=None)
     graph = build_graph(catalog, policy)
-    check_hold_links(catalog, graph)
-    check_hold_sources(catalog.db, policy)
+    lost = lost_links(catalog, graph)
+    # Archives also obey the sources of removed policies.
+    removed = [
+        replace(follow_tables(catalog, _without_retired_holds(record)), database=policy.database)
+        for record in records
+        if record.nodes and record.policy.name in {link.declared_by for link in lost} - {policy.name}
+    ]
+    if removed:
+        policy = replace(policy, peers=(*policy.peers, *(peer for peer in removed if catalog.has_table(peer.table))))
+        graph = build_graph(catalog, policy)
+        lost = lost_links(catalog, graph)
+    # A dropped child table is no longer in the graph, but its recorded holds still apply to its archived rows.
+    own_records = [record for record in records if record.policy.name == policy.name]
+    children = {
+        record.tables.get(node.table, node.table) for record in own_records for node in record.nodes if node.path
+    }
+    dropped = {table for table in children if not catalog.has_table(table)}
+    refuse_lost_links(policy.name, {link: name for link, name in lost.items() if link.table not in dropped})
     nodes = [(_deleted_nodes if part.layout.deleted else _reset_nodes)(graph, part) for part in parts]
     tables = {node.table for node in graph.affected_nodes} | {link.parent for link in graph.owner_links}
     tables |= {link.table for node in graph.nodes for link in node.incoming}
-    return ArchiveGraph(
+    resolved = ArchiveGraph(
         rows=Rows(policy, graph),
         nodes=nodes,
         guards=graph.guards,
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
+    )
+    for record in own_records if dropped else ():
+        resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
+    return resolved
+
+
+def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
+    """Add the nodes of dropped tables to those of the live ones."""
+    graph, recorded_graph = live.rows.graph, recorded.rows.graph
+    types = {**recorded_graph.types, **graph.types}
+    graph = replace(graph, types=types, qualified_names={**graph.qualified_names, **recorded_graph.qualified_names})
+    return ArchiveGraph(
+        rows=Rows(graph.policy, graph),
+        nodes=[[*own, *added] for own, added in zip(live.nodes, recorded.nodes, strict=True)],
+        guards=list(dict.fromkeys([*live.guards, *recorded.guards])),
+        archives=recorded.archives | live.archives,
+        keys=live.keys,
     )
 
 
@@ -146,16 +180,19 @@ class _DroppedTables:
 
     def __init__(self, catalog: SchemaCatalog, record: PolicyRecord) -> None:
         self._catalog, self._record = catalog, record
-        self._definitions = active_definitions(catalog.db)
-        if catalog.is_postgres:  # the same condition in another schema is another source
-            conditions = {format_terms(holds) for holds in record.policy.all_holds if isinstance(holds, RowHold)}
-            self._definitions -= conditions - active_definitions(catalog.db, record.policy.name)
         self._types: dict[str, Types] = {ARCHIVE.name: {column.name: column.type for column in ARCHIVE.c}}
         self._names: dict[str, str] = {}
 
-    def resolve(self, parts: Sequence[StoredPart]) -> ArchiveGraph:
-        """Return a graph in which the batch's own row stands in for the swept table, and supplies the tenant."""
-        nodes = [list(self._nodes(part.layout)) for part in parts]
+    def resolve(self, parts: Sequence[StoredPart], only: Collection[str] | None = None) -> ArchiveGraph:
+        """Return a graph in which the batch's own row stands in for the swept table, and supplies the tenant.
+
+        If ``only`` is set, the parts of other tables get no nodes.
+        """
+        tables = [self._record.tables.get(part.layout.table, part.layout.table) for part in parts]
+        nodes = [
+            list(self._nodes(part.layout)) if only is None or table in only else []
+            for part, table in zip(parts, tables, strict=True)
+        ]
         policy = replace(blank_policy(self._record.policy.name, ARCHIVE.name), age="expires_at")
         graph = Graph(
             policy=policy,
@@ -204,13 +241,13 @@ class _DroppedTables:
         record = self._record
         missing = {step.parent for step in owner.path if not self._exists(step.parent)}
         outside = {record.tables.get(table, table) for table in missing - {node.table for node in record.nodes}}
-        lost = [link for link in recorded_links(record) if link.kind == "owner" and link.parent in outside]
+        lost = [link for link in record.hold_links or () if link.kind == "owner" and link.parent in outside]
         if (
             lost
             and not (owner.table in missing and self._was_dropped(owner.table))
             and self._remaining(owner.protections)
         ):
-            raise lost_holds_error(record.policy.name, dict.fromkeys(lost, record.policy.name))
+            refuse_lost_links(record.policy.name, dict.fromkeys(lost, record.policy.name))
         return not missing
 
     def _remaining(self, protections: Sequence[Protection]) -> tuple[Protection, ...]:
@@ -218,7 +255,7 @@ class _DroppedTables:
         remaining = []
         for protection in protections:
             holds, tenant_links = protection.holds, protection.tenant.links if protection.tenant else ()
-            if format_terms(holds) not in self._definitions:
+            if not self._record.has_source(holds):
                 continue
             if isinstance(holds, RowHold) or self._exists(holds.table):
                 has_tenant = all(self._exists(link.parent) for link in tenant_links)
@@ -249,12 +286,13 @@ def reference_columns(graph: Graph, node: Node) -> list[str]:
     links += (link for other in graph.nodes for link in other.incoming if link.table == node.table)
     names = set(_hold_columns(protections, node.owners)) - {holds.column for holds in row_holds}
     names.update(*(link.columns for link in links), *(link.referred for link in node.incoming))
-    conditions = " ".join(filter(None, [*(holds.where for holds in row_holds), *(link.where for link in links)]))
-    return [
-        name
-        for name in graph.types[node.table]
-        if name in names or re.search(rf"\b{re.escape(name)}\b", conditions, re.IGNORECASE)
-    ]
+    conditions = [*(holds.where for holds in row_holds), *(link.where for link in links)]
+    return [name for name in graph.types[node.table] if name in names or mentions_column(conditions, name)]
+
+
+def mentions_column(conditions: Iterable[str | None], column: str) -> bool:
+    """Return whether some SQL conditions contain a column's name."""
+    return any(re.search(rf"\b{re.escape(column)}\b", condition or "", re.IGNORECASE) for condition in conditions)
 
 
 def _hold_columns(protections: Sequence[Protection], owners: Sequence[Owner]) -> Iterator[str]:

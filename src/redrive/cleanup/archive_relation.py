@@ -13,7 +13,7 @@ from redrive.cleanup.archive_format import ROW_NUMBER, Layout, LiveColumn, live_
 from redrive.cleanup.archive_keys import ANY_KEY, cell_position, cell_text, index_name, search_key, stored_key
 from redrive.cleanup.archive_store import StoredPart, check_migrated, has_visible_rows
 from redrive.cleanup.archive_tables import ARCHIVE_PART, ARCHIVE_ROW
-from redrive.cleanup.columns import columns_equal, quote_table
+from redrive.cleanup.columns import columns_equal, quote_table, read
 from redrive.cleanup.tables import compose, dialect_of
 from redrive.ledger.tx import Dialect
 
@@ -24,16 +24,26 @@ _Test = ColumnElement[bool]
 
 
 def part_relation(
-    db: Connection, part: StoredPart, table: sa.FromClause, renamed: Mapping[str, str] | None = None
+    db: Connection,
+    part: StoredPart,
+    table: sa.FromClause,
+    renamed: Mapping[str, str] | None = None,
+    unreadable: Collection[str] = (),
 ) -> sa.Subquery:
     """Return a part's rows with the columns of ``table``, and ``ROW_NUMBER``. A column that was added since is NULL.
 
-    ``renamed`` maps the present names of columns to their archived names.
+    ``renamed`` maps the present names of columns to their archived names. The ``unreadable`` columns are NULL too.
     """
     layout = part.layout
-    types = dict(zip(layout.columns, layout.types, strict=True))
+    types = {name: kind for name, kind in layout_types(layout).items() if name not in unreadable}
     types |= {name: column.type for name, column in live_columns(db, part.current_table or layout.table).items()}
-    return _select_typed(dialect_of(db), table, types, renamed or {}).where(ARCHIVE_ROW.c.part == part.id).subquery()
+    names = {**(renamed or {}), **dict.fromkeys(unreadable, "")}  # no column has an empty name
+    return _select_typed(dialect_of(db), table, types, names).where(ARCHIVE_ROW.c.part == part.id).subquery()
+
+
+def layout_types(layout: Layout) -> dict[str, str]:
+    """Return the type that each column had when its rows were archived."""
+    return dict(zip(layout.columns, layout.types, strict=True))
 
 
 @dataclass(frozen=True)
@@ -84,18 +94,26 @@ class ArchivedTable:
         tests = [] if self.is_readable else [self.has_hidden_rows()]
         types = {name: column.type for name, column in self.columns.items()}
         for archived_names in self.possible_names(list(values)):
-            query = _select_typed(self.dialect, table, types, dict(zip(values, archived_names, strict=True)))
+            renamed = dict(zip(values, archived_names, strict=True))
+            retyped = {name for name in values if self._has_other_type(name, renamed[name])}
+            query = _select_typed(self.dialect, table, types | dict.fromkeys(retyped, "text"), renamed)
             query = query.add_columns(self.key(archived_names).label(_KEY))
             row = query.where(self.is_source(ARCHIVE_ROW.c.deleted_from)).subquery()
             key = search_key(self.dialect, dict(zip(archived_names, values.values(), strict=True)))
             matches = sa.select(1).where(
                 row.c[_KEY].in_([key] if self.dialect == "postgres" else [key, sa.literal_column(ANY_KEY)]),
-                *(columns_equal(value, row.c[name]) for name, value in values.items()),
+                *((_texts_equal if name in retyped else columns_equal)(values[name], row.c[name]) for name in values),
                 condition(row),
             )
             # Without the offset, PostgreSQL would plan a join, which cannot use an index behind a security barrier.
             tests.append(sa.exists(matches.correlate_except(row).offset(0)))
         return sa.or_(*tests)
+
+    def _has_other_type(self, column: str, archived_name: str) -> bool:
+        """Return whether some archived values may not convert to a column's type. Equal numbers can differ as text."""
+        types = {kind for layout in self.layouts if (kind := layout_types(layout).get(archived_name))}
+        live = self.columns.get(column)
+        return live is not None and live.type != "numeric" and bool(types - {live.type})
 
     def is_source(self, name: sa.Column[str]) -> _Test:
         """Test whether a row or part is from this table, and not from its namesake on another search path."""
@@ -120,6 +138,10 @@ class ArchivedTable:
         """Test whether the table has archived rows that the role may not read."""
         parts = sa.select(ARCHIVE_PART.c.id).where(self.is_source(ARCHIVE_PART.c.table_name), ~has_visible_rows())
         return parts.correlate(None).exists()
+
+
+def _texts_equal(value: ColumnElement[Any], archived: ColumnElement[Any]) -> _Test:
+    return sa.func.lower(read(value)) == sa.func.lower(read(archived))
 
 
 def _select_typed(

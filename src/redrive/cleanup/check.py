@@ -17,11 +17,16 @@ from redrive.cleanup.columns import expression, julian_day, quote_table, read_co
 from redrive.cleanup.graph import Graph, Node, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, SchemaNote, note, try_hold
-from redrive.cleanup.hold_sources import check_hold_sources
+from redrive.cleanup.hold_sources import (
+    RECORD_LINKS_HINT,
+    describe_links,
+    lost_links,
+    refuse_lost_links,
+    unrecorded_links,
+)
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.links import nullable_columns
-from redrive.cleanup.lost_holds import RECORD_LINKS_HINT, check_hold_links, describe_links, unrecorded_links
 from redrive.cleanup.obstacles import find_obstacles
 from redrive.cleanup.periods import describe_invalid_periods, find_invalid_periods
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
@@ -84,10 +89,13 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
         yield from missing_privileges
         return
     yield from replication.problems(db)
-    check_hold_links(catalog, rows.graph)
-    check_hold_sources(db, policy)
+    refuse_lost_links(policy.name, lost_links(catalog, rows.graph))
     if links := describe_links(unrecorded_links(catalog, rows.graph)):
-        yield False, f"a migration could end these unrecorded holds unnoticed: {'; '.join(links)}", RECORD_LINKS_HINT
+        yield (
+            False,
+            f"an edit or a migration could end these unrecorded holds unnoticed: {'; '.join(links)}",
+            RECORD_LINKS_HINT,
+        )
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
@@ -180,8 +188,7 @@ def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept_table}.{', '.join(graph.key)} is not unique", hint
-    policy = graph.policy
-    for name in sorted(set(graph.key) - catalog.not_null_columns(swept_table) - {policy.tenant, policy.age}):
+    for name in graph.nullable_key(catalog.not_null_columns(swept_table)):
         column = graph.table(swept_table).c[name]
         # SQLite allows NULL in a primary key, but applications do not store it there.
         if name not in catalog.primary_key(swept_table) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):

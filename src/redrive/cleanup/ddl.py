@@ -18,7 +18,6 @@ from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
-    HOLD_SOURCE,
     POLICY,
     check_schema_access,
     compose,
@@ -110,7 +109,7 @@ class Ddl:
             if self.exists(table):
                 for column in missing_columns(self._db, [table]):
                     yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
-            elif table in (HOLD_CHANGE, GUARD, HOLD_SOURCE, POLICY):
+            elif table in (HOLD_CHANGE, GUARD, POLICY):
                 yield from self.render_script(f"create_{table.name.removeprefix('redrive_')}")
             else:
                 yield self.render(CreateTable(self.qualified(table)))

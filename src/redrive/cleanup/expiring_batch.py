@@ -5,29 +5,34 @@ Holds are evaluated by the same :class:`~redrive.cleanup.conditions.Conditions` 
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, FromClause
+from sqlalchemy import ColumnElement, Connection, FromClause
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup.archive_format import ROW_NUMBER, RecordKey
-from redrive.cleanup.archive_graphs import ArchiveGraph, reference_columns
+from redrive.cleanup.archive_graphs import ArchiveGraph, mentions_column, reference_columns
 from redrive.cleanup.archive_index import ArchiveIndex, RowLocation, text_key
-from redrive.cleanup.archive_relation import PART_ID, part_relation
+from redrive.cleanup.archive_relation import PART_ID, layout_types, part_relation
 from redrive.cleanup.archive_store import StoredBatch, StoredPart, read_entries
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.archived_references import has_archived_referrer
 from redrive.cleanup.columns import any_row, split_name
-from redrive.cleanup.graph import Node
+from redrive.cleanup.graph import Node, Protection
 from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.joins import Test
-from redrive.cleanup.policy import AfterDelete
+from redrive.cleanup.policy import AfterDelete, RowHold
 from redrive.cleanup.rows import acquire_locks
 from redrive.cleanup.scope import Scope
+from redrive.errors import ConfigError
+
+_CONVERSION_ERRORS: Final = ("22", "23", "42704")
+"""The SQLSTATE prefixes of a value that a type or a domain rejects, and of a dropped type."""
 
 
 class _Relation(NamedTuple):
@@ -38,6 +43,8 @@ class _Relation(NamedTuple):
     rows: FromClause
     archived_names: dict[str, str]
     """The archived name of each of the table's columns, where it is known."""
+    unreadable: set[str]
+    """The columns that are NULL in ``rows``, because their present type rejects some of the archived values."""
 
 
 class ExpiringBatch:
@@ -47,6 +54,9 @@ class ExpiringBatch:
         self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
         self._graph = resolved.rows.graph
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
+        tenant = resolved.rows.conditions.tenant
+        if not isinstance(tenant.type, sa.String) and not self._converts(tenant):
+            self._parameters["1tenant"] = None  # the tenant's new ID is unknown, so every tenant's holds apply
         self._relations = [
             self._relation(part, node, renames)
             for part, nodes in zip(stored.parts, resolved.nodes, strict=True)
@@ -67,8 +77,37 @@ class ExpiringBatch:
             for name, position in zip(key, layout.record, strict=True):
                 if name not in names and layout.columns[position] not in table.c:
                     names[name] = layout.columns[position]
-        rows = part_relation(self._db, replace(part, current_table=node.table), table, names)
-        return _Relation(part, node, rows.alias(quoted_name(split_name(node.table)[1], True)), names)
+        part = replace(part, current_table=node.table)
+        unreadable = {
+            name
+            for name in self._retyped_columns(part, node, names)
+            if not self._converts(part_relation(self._db, part, self._graph.table(node.table, [name]), names).c[name])
+        }
+        rows = part_relation(self._db, part, table, names, unreadable)
+        return _Relation(part, node, rows.alias(quoted_name(split_name(node.table)[1], True)), names, unreadable)
+
+    def _retyped_columns(self, part: StoredPart, node: Node, names: dict[str, str]) -> Iterator[str]:
+        """Yield the columns whose type may reject archived values. An enum may have lost labels, or been dropped."""
+        archive, archived_types = self._resolved.archives.get(node.table), layout_types(part.layout)
+        live = archive.columns if archive else {}
+        relevant = reference_columns(self._graph, node) if live else names
+        for name, archived_name in names.items():
+            is_enum = name in relevant and isinstance(self._graph.types[node.table][name], sa.Enum)
+            if is_enum or (name in live and live[name].type != archived_types[archived_name]):
+                yield name
+
+    def _converts(self, value: ColumnElement[Any]) -> bool:
+        """Return whether the casts in an expression succeed for all its rows. SQLite accepts every value."""
+        if not self._graph.is_postgres:
+            return True
+        try:
+            with self._db.begin_nested():
+                self._db.execute(sa.select(sa.func.count(value)), self._parameters)
+        except sa.exc.DBAPIError as exc:
+            if not (getattr(exc.orig, "sqlstate", None) or "").startswith(_CONVERSION_ERRORS):
+                raise
+            return False
+        return True
 
     def _numbers(self, relation: _Relation, test: Test) -> set[int]:
         return set(self._db.scalars(sa.select(relation.rows.c[ROW_NUMBER]).where(test), self._parameters))
@@ -100,11 +139,45 @@ class ExpiringBatch:
             hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
         held: set[RecordKey] = set()
         for relation in self._relations:
+            self._check_conditions(relation)
             columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
             maybe_renamed = columns - archived if archived - columns else set()
-            for test in self._resolved.rows.conditions.archived_row_tests(relation.node, relation.rows, maybe_renamed):
+            unknown = maybe_renamed | relation.unreadable
+            tests = self._resolved.rows.conditions.archived_row_tests(relation.node, relation.rows, unknown)
+            for test in (*tests, *self._unknown_owner_tests(relation)):
                 held |= self._records(relation, test)
         return held
+
+    def _check_conditions(self, relation: _Relation) -> None:
+        """Raise :class:`ConfigError` if the ``where`` of a hold source or of an owner reads an unreadable column."""
+        node = relation.node
+        conditions = [
+            protection.holds.where for protection in node.protections if isinstance(protection.holds, RowHold)
+        ]
+        conditions += [link.where for owner in node.owners for link in owner.path[0].links]
+        for name in sorted(relation.unreadable):
+            if mentions_column(conditions, name):
+                raise ConfigError(
+                    f"the archived values of {node.table}.{name} do not fit its present type, so the conditions of"
+                    " the legal holds that read it cannot be evaluated",
+                    param="holds",
+                    hint="restore the records with a type that accepts them, or remove the column from the condition"
+                    f" and run: redrive sweep install --forget {shlex.quote(self.header.policy)}",
+                )
+
+    def _unknown_owner_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield a test for any hold on an owner's table, if an unreadable reference could lead to any of its rows."""
+        graph, conditions = self._graph, self._resolved.rows.conditions
+        for owner in relation.node.owners:
+            if any(relation.unreadable.intersection(link.columns) for link in owner.path[0].links):
+                for protection in owner.protections:
+                    rows, source = graph.table(owner.table).alias(), protection.holds
+                    if isinstance(source, RowHold):
+                        yield any_row(rows, conditions.is_held(owner, protection, rows))
+                        continue
+                    may_be_other_tenant = protection.tenant and not protection.same_tenant
+                    source = replace(source, object=None, tenant=None if may_be_other_tenant else source.tenant)
+                    yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
 
     def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
         """Pair each record with the rows that pass holds on to it, and that were archived with it or after it."""

@@ -228,6 +228,10 @@ class Graph:
     altered_tables: tuple[str, ...] = ()
     """The tables whose references are reset or updated, whether or not their rows can be held."""
 
+    def nullable_key(self, not_null_columns: set[str]) -> list[str]:
+        """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
+        return sorted(set(self.key) - not_null_columns - {self.policy.tenant, self.policy.age})
+
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""
         return self.expression_types[table, policy.age] if policy.age_is_expression else self.types[table][policy.age]

@@ -17,8 +17,7 @@ from redrive.cleanup.archive_ddl import OBJECT_NAMES, ArchiveDdl
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
 from redrive.cleanup.graph import Graph
-from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
-from redrive.cleanup.lost_holds import describe_links, record_new_links, record_policies
+from redrive.cleanup.hold_sources import describe_links, lost_links, record_new_links, record_policies
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.policy_records import PolicyRecord, blank_policy, write_record
 from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
@@ -125,6 +124,8 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         try:
             graphs.append(build_graph(catalog, policy))
             guards[policy.name] = graphs[-1].guards
+            if policy.archive_us is not None and not forget and lost_links(catalog, graphs[-1]):
+                unresolved.add(policy.name)  # its archives still need the guards of the recorded holds
         except ConfigError:
             guards[policy.name] = guarded_tables(db, policy)
             unresolved.add(policy.name)
@@ -138,7 +139,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
 
     has_archive = ddl.exists(ARCHIVE) or any(map(archive_tables.tables_for, policies))
     statements, publications = _plan_statements(
-        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE, POLICY], required_triggers, triggers, graphs if has_archive else None
+        db, ddl, [*_REQUIRED_TABLES, POLICY], required_triggers, triggers, graphs if has_archive else None
     )
     foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
     kept_guards = {
@@ -146,22 +147,18 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         for name in sorted(set().union(*foreign_triggers.values()))
     }
     unguarded = sorted({trigger.table for trigger in unused_triggers})
-    source_statements, retired = record_hold_sources(catalog, ddl, policies, guards.keys() - unresolved, forget)
-    statements += [*source_statements, *triggers.record(trigger_users)]
+    statements += triggers.record(trigger_users)
     adopted = _unrecorded_archives(catalog, set(forget) - set(guards))
     record_statements, retired_links = record_policies(catalog, ddl, policies, graphs, forget)
     statements += [*record_statements, *(sql for record in adopted for sql in write_record(ddl, record, None))]
-    forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
+    forgotten = triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted} | set(retired_links)
     return SchemaChange(
         statements=statements,
         publications=publications,
         unguarded=unguarded,
         kept=kept_guards,
-        retired=[
-            *describe_sources(retired),
-            *describe_links(link for links in retired_links.values() for link in links),
-        ],
+        retired=describe_links(link for links in retired_links.values() for link in links),
         forgotten=forgotten,
         backup_roles=ArchiveDdl(db, ddl).backup_roles() if has_archive else (),
         is_archive_upgrade=ddl.exists(ARCHIVE),
@@ -172,7 +169,9 @@ def extend_record(db: Connection, policy: RetentionPolicy) -> bool:
     """Record the hold links that have appeared since a policy's installation. Return whether that was possible."""
     lock_installation(db)
     catalog = SchemaCatalog(db)
-    if not record_of(catalog, policy) or find_missing_privileges(db, [RequiredPrivilege(POLICY.name, "UPDATE", "")]):
+    if find_missing_privileges(
+        db, [RequiredPrivilege(POLICY.name, "UPDATE" if record_of(catalog, policy) else "INSERT", "")]
+    ):
         return False
     SchemaChange(record_new_links(catalog, Ddl(db), build_graph(catalog, policy))).apply(db)
     return True

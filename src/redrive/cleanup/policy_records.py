@@ -1,7 +1,7 @@
 """The record of each installed policy in its swept database: its tables, and the legal holds that protect them.
 
 With this record, holds on archived rows can be evaluated after the policy was removed or its tables were dropped.
-It also shows when a migration has cut rows off from their holds: see :mod:`redrive.cleanup.lost_holds`.
+It also shows when rows have been cut off from their holds: see :mod:`redrive.cleanup.hold_sources`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
-from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via
+from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, format_terms
 from redrive.cleanup.tables import POLICY, compose, dialect_of, missing_columns, statement
 
 _CLASSES: Final[dict[str, type]] = {
@@ -34,7 +34,7 @@ _CLASSES: Final[dict[str, type]] = {
 }
 """The classes in a stored definition, by tag. The tags and the classes' field names are a stored format."""
 _TAGS: Final = {stored_class: tag for tag, stored_class in _CLASSES.items()}
-LinkKind = Literal["owner", "child", "source"]
+LinkKind = Literal["owner", "child", "source", "guard"]
 
 
 class HoldLink(NamedTuple):
@@ -43,7 +43,10 @@ class HoldLink(NamedTuple):
     - ``owner``: rows of ``table`` inherit the holds of the ``parent`` row that they refer to.
     - ``child``: held rows of ``table`` keep the ``parent`` row that they refer to.
     - ``source``: the ``holds`` declared for ``parent`` apply to ``table``, which is that table or shares rows with it.
-      ``columns`` are set if the holds match the primary key, because no policy names the key.
+      They are matched by the key and tenant in ``columns``.
+    - ``guard``: a release before 0.7.0 guarded the hold table ``parent``, which seems to refer to ``table``.
+
+    An empty ``columns``, ``referred`` or ``where`` is not compared.
     """
 
     kind: LinkKind
@@ -53,21 +56,36 @@ class HoldLink(NamedTuple):
     referred: tuple[str, ...] = ()
     allows_reset: bool = False
     """Whether a SET NULL or SET DEFAULT key gives the same protection."""
-    is_declared: bool = False
-    """Whether the link comes from a policy's ``children``, and has no foreign key."""
+    declared_by: str = ""
+    """The policy that declared the source or the child. Empty for a foreign key."""
     holds: str = ""
+    where: str = ""
+    """The condition of a declared child."""
+
+    @property
+    def identity(self) -> HoldLink:
+        """The part that all records of this link have in common, whichever policy wrote them."""
+        columns = () if self.holds else self.columns
+        return HoldLink(self.kind, self.table, columns, self.parent, holds=self.holds)
 
     def __str__(self) -> str:
         rows = f"{self.table}({', '.join(self.columns)})" if self.columns else self.table
+        parent = f"{self.parent}({', '.join(self.referred)})" if self.referred else self.parent
         if self.kind == "source":
-            return f"{rows} has the holds declared for {self.parent} ({self.holds})"
-        parent = f"{self.parent}({', '.join(self.referred)})"
-        return f"{rows} inherits holds from {parent}" if self.kind == "owner" else f"held rows of {rows} keep {parent}"
+            return f"{rows} has the holds that policy {self.declared_by} declared for {parent} ({self.holds})"
+        if self.kind == "guard":
+            return f"an earlier release guarded {parent} as a hold table"
+        if self.kind == "child":
+            return f"held rows of {rows} keep {parent}"
+        return f"{rows} {'inherits' if self.referred or self.where else 'may inherit'} holds from {parent}"
 
 
 @dataclass(frozen=True)
 class PolicyRecord:
-    """A policy as it was last installed. A policy that has named several tables has a record for each."""
+    """A policy as it was last installed. A policy that has named several tables has a record for each.
+
+    A record without a table has only links, which the upgrade found in the traces of earlier releases.
+    """
 
     policy: RetentionPolicy
     """A disabled policy with the options that determine legal holds."""
@@ -86,9 +104,18 @@ class PolicyRecord:
     """Whether the stored row must be written again, because its tables were renamed, dropped or restored."""
 
     @property
+    def key(self) -> tuple[str, str]:
+        """The names of the policy and of its table."""
+        return self.policy.name, self.policy.table
+
+    @property
     def swept_table(self) -> str:
         """The policy's table, qualified as it was at installation."""
         return self.tables.get(self.policy.table, self.policy.table)
+
+    def has_source(self, holds: Holds | RowHold) -> bool:
+        """Return whether a hold source of the recorded policy or nodes has not been retired."""
+        return any(link.holds == format_terms(holds) for link in self.hold_links or ())
 
     def dumps(self) -> str:
         """Return the stored definition."""
@@ -130,14 +157,22 @@ def build_record(graph: Graph) -> PolicyRecord:
     return PolicyRecord(recorded_policy, nodes, tables, current_names=tables)
 
 
-def read_records(db: Connection, *, all_installations: bool = False) -> dict[str, list[PolicyRecord]]:
-    """Return the records by policy name. ``all_installations`` includes those for other PostgreSQL search paths."""
+def are_holds_recorded(db: Connection) -> bool:
+    """Return whether ``sweep install`` has copied the hold sources of earlier releases into ``redrive_policy``.
+
+    Until it has, old rows of ``redrive_sweep`` may be the only trace of a hold source, and must be kept.
+    """
+    return not missing_columns(db, [POLICY]) and not db.scalar(sa.select(sa.exists().where(POLICY.c.origin.is_(None))))
+
+
+def read_records(db: Connection, *, all_installations: bool = False) -> list[PolicyRecord]:
+    """Return the stored records. ``all_installations`` includes those for other PostgreSQL search paths."""
     if all_installations:
         tables = list(db.scalars(statement("policy_tables")))
     else:
         tables = [POLICY.name] if sa.inspect(db).has_table(POLICY.name) else []
     query = "\nUNION ALL\n".join(compose("policy_records", dialect_of(db), table=table) for table in tables)
-    records: dict[str, list[PolicyRecord]] = {}
+    records = []
     for row in db.exec_driver_sql(query, execution_options={"no_parameters": True}) if tables else ():
         definition = json.loads(row.definition, object_hook=_decode)
         policy, names = definition["policy"], dict(definition["tables"])
@@ -147,9 +182,8 @@ def read_records(db: Connection, *, all_installations: bool = False) -> dict[str
         links = definition.get("hold_links")
         links = links and [HoldLink(*map(_frozen, link)) for link in links]
         is_stale = not row.is_original or current_names != stored_names
-        record = PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale)
-        records.setdefault(policy.name, []).append(record)
-    return records
+        records.append(PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale))
+    return sorted(records, key=lambda record: record.key)
 
 
 def upgrade_records_table(db: Connection, ddl: Ddl) -> list[str]:
@@ -158,11 +192,16 @@ def upgrade_records_table(db: Connection, ddl: Ddl) -> list[str]:
     return [ddl.render_template("upgrade_policy", table=ddl.name(POLICY))] if is_outdated else []
 
 
-def write_record(ddl: Ddl, record: PolicyRecord, stored: PolicyRecord | None) -> list[str]:
-    """Return the statement that stores a record in place of the ``stored`` one, unless that is up to date."""
+def write_record(ddl: Ddl, record: PolicyRecord | None, stored: PolicyRecord | None) -> list[str]:
+    """Return the statement that replaces the ``stored`` record, unless it is up to date. None means no record."""
+    table = ddl.qualified(POLICY)
+    if record is None:
+        return (
+            [ddl.render(sa.delete(table).filter_by(policy=stored.key[0], table_name=stored.key[1]))] if stored else []
+        )
     if stored and not stored.is_stale and stored.dumps() == record.dumps():
         return []
-    table, key = ddl.qualified(POLICY), {"policy": record.policy.name, "table_name": record.policy.table}
+    key = {"policy": record.policy.name, "table_name": record.policy.table}
     names = ddl.render(sa.literal(json.dumps(list(record.current_names.values()))))
     write = sa.update(table).filter_by(**key) if stored else sa.insert(table).values(key)
     write = write.values(

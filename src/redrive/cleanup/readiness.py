@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
 from redrive.cleanup.archive_check import check_archive
 from redrive.cleanup.check import PolicyFinding, by_severity, check_policy
-from redrive.cleanup.hold_sources import has_undeclared_holds
+from redrive.cleanup.hold_sources import RECORD_LINKS_HINT, has_undeclared_holds
 from redrive.cleanup.installation import extend_record
-from redrive.cleanup.lost_holds import RECORD_LINKS_HINT
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabases, translate_errors
 from redrive.domain.units import MINUTE
@@ -23,7 +21,6 @@ from redrive.process.dry_run import current_dry_run
 
 RECHECK_US: Final = MINUTE
 """The interval at which workers check a refused policy again."""
-_log = logging.getLogger("redrive.cleanup")
 
 
 class Readiness:
@@ -61,7 +58,7 @@ class Readiness:
     def require(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
 
-        Also record the links to legal holds that are new since the installation, if this role may.
+        Also record the links to legal holds that are new since the installation. A role that may not is refused.
         """
         for finding in self.review(policy):
             if finding.stops:
@@ -69,8 +66,10 @@ class Readiness:
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
             if finding.hint == RECORD_LINKS_HINT and current_dry_run() is None:
                 with self._targets.for_policy(policy).write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
-                    if not extend_record(db, policy):
-                        _log.warning("%s: %s; %s", policy.name, finding.what, finding.hint)
+                    is_recorded = extend_record(db, policy)
+                if not is_recorded:
+                    record_check(self._ledger(), policy.name, finding.what)
+                    raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
 
     def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
         """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""

@@ -71,14 +71,19 @@ class SchemaCatalog:
     # Installed policies
 
     @cached_property
-    def policy_records(self) -> dict[str, list[PolicyRecord]]:
-        """The records of this installation, by policy name."""
+    def stored_records(self) -> list[PolicyRecord]:
+        """The records of this installation, including those without a table."""
         return read_records(self.db)
+
+    @cached_property
+    def policy_records(self) -> dict[str, list[PolicyRecord]]:
+        """The records of this installation's policies, by name."""
+        return _by_policy(self.stored_records)
 
     @cached_property
     def all_policy_records(self) -> dict[str, list[PolicyRecord]]:
         """The records of every installation in a PostgreSQL database, by policy name."""
-        return read_records(self.db, all_installations=True)
+        return _by_policy(read_records(self.db, all_installations=True))
 
     # Tables
 
@@ -274,6 +279,11 @@ def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozen
         [quote_table(name) if dialect == "postgres" else split_name(name)[1] for name in tables]
     )
     return frozenset(map(tuple, db.execute(statement("cascades", dialect), {"tables": names})))
+
+
+def _by_policy(records: Iterable[PolicyRecord]) -> dict[str, list[PolicyRecord]]:
+    installed = (record for record in records if record.policy.table)
+    return {name: list(group) for name, group in groupby(installed, key=lambda record: record.policy.name)}
 
 
 def _match_case(name: str, actual_names: Sequence[str]) -> str:

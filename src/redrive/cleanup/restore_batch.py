@@ -16,6 +16,7 @@ from redrive.cleanup.archive_values import Row
 from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.restore_comparison import RowComparison
 from redrive.cleanup.restore_conflicts import ConflictCause, ConflictKind, RowsRejected, not_valid_cause
+from redrive.cleanup.restore_diagnosis import RejectionDiagnosis
 from redrive.cleanup.restore_options import rename_layout
 from redrive.cleanup.restore_schema import LiveSchema, reference_key
 from redrive.cleanup.restore_statements import RestoreStatements
@@ -48,6 +49,7 @@ class BatchRestore:
         self._db, self._schema, self._parts, self._previewed = db, schema, parts, previewed
         self._fires_triggers = fires_triggers
         self._statements = RestoreStatements(db, schema, fires_triggers=fires_triggers)
+        self._diagnosis = RejectionDiagnosis(db, schema)
         self.conflicts: dict[RecordKey, ConflictCause] = {}
         self.cleared: list[tuple[str, RecordKey]] = []
         """The table and record of each reference that becomes NULL because its parent is lost."""
@@ -136,7 +138,7 @@ class BatchRestore:
                 )
         except RowsRejected as rejection:
             if len(records) == 1:
-                self._record_conflict(records, rejection.cause)
+                self._record_conflict(records, self._diagnosis.explain(parts, rejection))
                 return
             records = [key for key in records if key not in self.conflicts]
             for half in filter(None, (records[: len(records) // 2], records[len(records) // 2 :])):

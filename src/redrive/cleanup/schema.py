@@ -58,7 +58,7 @@ def protecting_tables(catalog: SchemaCatalog, policy: RetentionPolicy) -> list[s
     return _Builder(catalog, policy).protecting_tables()
 
 
-class _Declaration(NamedTuple):
+class HoldDeclaration(NamedTuple):
     """A legal hold definition from a policy, for its own table or the child table at the end of ``lineage``."""
 
     policy: RetentionPolicy
@@ -67,11 +67,11 @@ class _Declaration(NamedTuple):
     holds: Holds | RowHold
 
 
-def hold_declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[_Declaration]:
+def hold_declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[HoldDeclaration]:
     """Yield each legal hold source that a policy declares, on its own table and on nested child tables."""
     owner = lineage[-1] if lineage else policy
     for holds in lineage[-1].holds if lineage else policy.all_holds:
-        yield _Declaration(policy, lineage, owner.table, holds)
+        yield HoldDeclaration(policy, lineage, owner.table, holds)
     for child in owner.children:
         yield from hold_declarations(policy, (*lineage, child))
 
@@ -92,10 +92,10 @@ def applicable_peers(catalog: SchemaCatalog, policy: RetentionPolicy) -> list[Re
 
 def applicable_holds(
     catalog: SchemaCatalog, policy: RetentionPolicy, peers: Sequence[RetentionPolicy]
-) -> list[_Declaration]:
+) -> list[HoldDeclaration]:
     """Return the legal holds whose policy names this policy's database, or whose columns exist in it."""
 
-    def applies(declaration: _Declaration) -> bool:
+    def applies(declaration: HoldDeclaration) -> bool:
         holds = declaration.holds
         if isinstance(holds, RowHold):
             required_columns = [(declaration.table, as_tuple(holds.column))]
@@ -365,7 +365,7 @@ class _Builder:
             node.owners.append(Owner(steps, tuple(dict.fromkeys(inherited))))
         return node
 
-    def _holds_on(self, table: str) -> list[_Declaration]:
+    def _holds_on(self, table: str) -> list[HoldDeclaration]:
         """Return the legal holds that any applicable policy declares on the rows of ``table``."""
         return [source for source in self._holds if self._shares_rows(source.policy, source.table, table)]
 
@@ -383,7 +383,7 @@ class _Builder:
             )
         return False
 
-    def _resolve_hold(self, table: str, declaration: _Declaration) -> Protection:
+    def _resolve_hold(self, table: str, declaration: HoldDeclaration) -> Protection:
         """Validate a legal hold source for a table, and resolve the columns and tenant path that match it to rows."""
         catalog, (policy, lineage, _, holds) = self._catalog, declaration
         options = (table, holds, lineage, policy.table, policy.key, policy.tenant, policy.age, policy.unit)
@@ -400,12 +400,12 @@ class _Builder:
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
         return self._resolved.setdefault(options, protection)
 
-    def _declared_tenant(self, declaration: _Declaration) -> TenantPath | None:
+    def _declared_tenant(self, declaration: HoldDeclaration) -> TenantPath | None:
         """Return the path by which the policy that declares a legal hold finds the tenant of the protected rows."""
         policy = declaration.policy
         return tenant_path(self._catalog, policy, declared_path(self._catalog, policy, declaration.lineage))
 
-    def _node_protection(self, node: Node, declaration: _Declaration, keeps_other_tenants: bool) -> Protection:
+    def _node_protection(self, node: Node, declaration: HoldDeclaration, keeps_other_tenants: bool) -> Protection:
         """Resolve a legal hold that is declared on a node's own table, and decide how it finds a row's tenant.
 
         Each batch deletes the rows of one tenant. ``tenant=None`` means that the hold is matched against that tenant,
@@ -429,7 +429,9 @@ class _Builder:
             raise ConfigError(message, param="tenant", hint="use the same tenant in all of them")
         return protection
 
-    def _inherited_protection(self, node: Node, steps: tuple[OwnerStep, ...], declaration: _Declaration) -> Protection:
+    def _inherited_protection(
+        self, node: Node, steps: tuple[OwnerStep, ...], declaration: HoldDeclaration
+    ) -> Protection:
         """Resolve a legal hold that a node's rows inherit from the ancestor rows at the end of ``steps``.
 
         Adding a hold waits for running delete batches, each of which covers one tenant. If both tenant columns have the

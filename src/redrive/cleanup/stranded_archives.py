@@ -13,8 +13,8 @@ from redrive.cleanup.archive_tables import ARCHIVE, are_installed
 from redrive.cleanup.check import PolicyFinding
 from redrive.cleanup.erasure import Eraser
 from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.policy_records import read_records
 from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.target import SweptDatabase, SweptDatabaseError, translate_errors
 from redrive.errors import RedriveError
 
@@ -42,7 +42,7 @@ def _check_database(known: KnownPolicies, target: SweptDatabase, own_policies: s
         if not are_installed(db) or find_missing_privileges(db, [RequiredPrivilege(ARCHIVE.name, "SELECT", "")]):
             return
         archives = db.execute(query.group_by(ARCHIVE.c.policy, ARCHIVE.c.swept_table)).all()
-        recorded = read_records(db)
+        recorded = SchemaCatalog(db).policy_records
     eraser = Eraser(known, target)
     for archive in archives:
         name, subject = archive.policy, f"{archive.records:,} archived records of {archive.policy}"

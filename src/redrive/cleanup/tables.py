@@ -136,11 +136,11 @@ The primary key depends on the dialect: see ``sql/installation.sql``.
 
 HOLD_SOURCE: Final = Table(
     "redrive_hold_source",
-    MetaData(),  # installations of earlier releases lack this table
+    MetaData(),  # only 0.7.0 creates this table
     *(_required_column(name, Text) for name in ("policy", "kind", "table_name", "definition", "detail", "parent")),
     Column("retired_through", BigInteger),  # set once retired: the start of the last sweep that observed the source
 )
-"""The legal hold sources that policies have declared. See :class:`redrive.cleanup.hold_history.SourceRecord`."""
+"""The legal hold sources that 0.7.0 recorded. See :mod:`redrive.cleanup.hold_history`."""
 
 POLICY: Final = Table(
     "redrive_policy",

@@ -17,8 +17,7 @@ from sqlalchemy import Connection, Engine, event
 from sqlalchemy.pool import QueuePool
 
 from redrive.cleanup import identifiers
-from redrive.cleanup.hold_sources import check_hold_sources
-from redrive.cleanup.lost_holds import check_hold_links
+from redrive.cleanup.hold_sources import check_hold_sources, check_migrated_links
 from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
@@ -201,7 +200,7 @@ class SweptDatabase:
             with self.read_transaction() as db:
                 check_installed(db, policy)
                 rows = Rows.reflect(db, policy)
-                check_hold_links(SchemaCatalog(db), rows.graph)
+                check_migrated_links(SchemaCatalog(db), rows.graph)
                 cache = self._statements[policy] = _StatementCache(rows)
         return cache.for_this_thread()
 

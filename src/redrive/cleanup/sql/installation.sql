@@ -94,32 +94,6 @@ CREATE TABLE redrive_guard (
     PRIMARY KEY (policy, table_name, trigger_name)
 );
 
--- name: create_hold_source (postgres)
--- Every role that can use the schema may read it, so that existing workers need no new grant.
-CREATE TABLE <schema>.redrive_hold_source (
-    policy text NOT NULL,
-    kind text NOT NULL,
-    table_name text NOT NULL,
-    definition text NOT NULL,
-    detail text NOT NULL,
-    parent text NOT NULL,
-    retired_through bigint,
-    id uuid PRIMARY KEY DEFAULT gen_random_uuid()
-);
-GRANT SELECT ON <schema>.redrive_hold_source TO PUBLIC;
-
--- name: create_hold_source (sqlite)
-CREATE TABLE redrive_hold_source (
-    policy TEXT NOT NULL,
-    kind TEXT NOT NULL,
-    table_name TEXT NOT NULL,
-    definition TEXT NOT NULL,
-    detail TEXT NOT NULL,
-    parent TEXT NOT NULL,
-    retired_through BIGINT,
-    PRIMARY KEY (policy, kind, table_name, definition, detail, parent)
-);
-
 -- name: upgrade_hold_change (postgres)
 -- Altering the table keeps its grants. The temporary copy is unlogged, so that no publication includes it.
 LOCK TABLE <schema>.redrive_hold_change;

@@ -11,6 +11,20 @@ SELECT CAST(conname AS text) AS name, contype = 'f' AS is_foreign_key, convalida
 FROM pg_constraint, jsonb_extract_path(to_jsonb(pg_constraint), 'confdelsetcols') AS listed
 WHERE conrelid = to_regclass(:name) AND (NOT convalidated OR listed <> 'null')
 
+-- name: full_column_types (postgres)
+-- Each column's type, with its length or precision.
+SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute
+WHERE attrelid = to_regclass(:name) AND attnum > 0 AND NOT attisdropped
+
+-- name: partition_keys (postgres)
+-- The partition key of a table, and of each partition that is partitioned in turn.
+SELECT relname, pg_get_partkeydef(relid) FROM pg_partition_tree(to_regclass(:name)) JOIN pg_class ON oid = relid
+WHERE NOT isleaf
+
+-- name: convert_values (postgres)
+-- A template. Unlike a cast, this rejects a value that is too long.
+SELECT count(value) FROM json_to_recordset(CAST(:values AS json)) AS archived (value {type})
+
 -- name: restore_triggers (postgres)
 -- The application's triggers and rules that the writes would fire. Row triggers also fire on
 -- partitions, and for an UPDATE on inheriting tables. The triggers that enforce constraints are left out.
