@@ -63,7 +63,7 @@ LINE = (
 SIZE = ("ALTER TABLE note ADD size INTEGER DEFAULT 7",)
 MIGRATIONS = {
     "uuid_key": Migration(
-        [*rekeyed("note", "line"), to_uuid("hold", "note")], [1, 2], "id now has the type uuid", LINE
+        [*rekeyed("note", "line"), to_uuid("hold", "note")], [1, 2], "line note now has the type uuid", LINE
     ),
     "uuid_key_without_tenant": Migration(
         [to_uuid("note", "id"), to_uuid("hold", "note")],
