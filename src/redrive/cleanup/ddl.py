@@ -164,6 +164,8 @@ class Ddl:
                 yield self.render_template(
                     "create_function", name=self.function_name(name), result=result, path=path, body=body
                 )
+            if installed is None and name == TRIGGER_FUNCTION:
+                yield self.render_template("restrict_trigger_function", name=self.function_name(name))
 
     def _schema_of(self, table: str) -> str | None:
         """Return the unquoted schema of a table, or redrive's schema if the table does not exist. None on SQLite."""

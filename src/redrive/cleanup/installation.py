@@ -38,6 +38,7 @@ from redrive.cleanup.tables import (
 )
 from redrive.cleanup.triggers import TriggerChanges
 from redrive.errors import ConfigError, Conflict
+from redrive.ledger.postgres.backups import keeping_backup_roles
 
 _INSTALL_LOCK_KEY: Final = 0x72656472_73776565
 """The advisory lock that serialises installations, including those of earlier releases."""
@@ -59,26 +60,9 @@ class SchemaChange:
     """A description of each hold source that stops protecting rows."""
     forgotten: Collection[str] = ()
     """The policies to forget that had a retired hold source or a guard."""
-    backup_roles: Sequence[str] = ()
-    """The read-only roles that could no longer dump the database, because the archive gets row-level security."""
-    is_archive_upgrade: bool = False
-
-    @property
-    def backup_warning(self) -> str:
-        """A description of the effect on ``backup_roles``."""
-        return f"row-level security on the archive makes pg_dump fail for {', '.join(self.backup_roles)}"
-
-    @property
-    def backup_hint(self) -> str:
-        """The statements that keep backups working."""
-        grants = "; ".join(f"ALTER ROLE {role} BYPASSRLS" for role in self.backup_roles)
-        return f"for each role that takes backups, run: {grants}"
 
     def apply(self, db: Connection, *, allow_published: bool = False) -> None:
-        """Execute the statements. Raises :class:`ConfigError` if that could stop logical replication or backups."""
-        if self.backup_roles and self.is_archive_upgrade:
-            hint = f"{self.backup_hint}; to upgrade without that, apply the output of `redrive sweep install --sql`"
-            raise ConfigError(self.backup_warning, param="cleanup", hint=hint + ", and then repeat this command")
+        """Execute the statements. Raises :class:`ConfigError` if that could stop logical replication."""
         if self.publications and not allow_published:
             raise ConfigError(
                 f"publication {', '.join(self.publications)} includes the redrive_* tables,"
@@ -160,8 +144,6 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         kept=kept_guards,
         retired=describe_links(link for links in retired_links.values() for link in links),
         forgotten=forgotten,
-        backup_roles=ArchiveDdl(db, ddl).backup_roles() if has_archive else (),
-        is_archive_upgrade=ddl.exists(ARCHIVE),
     )
 
 
@@ -204,10 +186,9 @@ def _plan_statements(
         archive = ArchiveDdl(db, ddl)
         create += archive.create_tables()
         indexes += archive.create_indexes(archive_graphs)
+    new_objects = [*ddl.create_schema(), *create, *indexes]
     statements = [
-        *ddl.create_schema(),
-        *create,
-        *indexes,
+        *(keeping_backup_roles(new_objects) if create and ddl.schema else new_objects),
         *(sql for holds in guards for sql in ddl.count_holds(holds)),  # scans the hold tables before they are locked
         *ddl.create_functions(),
         *triggers.statements(),

@@ -9,10 +9,11 @@ from functools import partial
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup import installation
+from redrive.cleanup import backups, installation
 from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.installation import SchemaChange
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.tables import dialect_of, statement
 from redrive.cleanup.target import SweptDatabase, SweptDatabaseError, SweptDatabases
 from redrive.process.dry_run import describe_change
 
@@ -51,11 +52,15 @@ class Lifecycle:
         ledger may be the same SQLite file.
         """
         changes: dict[SweptDatabase, SchemaChange] = {}
+        messages: dict[SweptDatabase, list[str]] = {}
 
         def install(target: SweptDatabase, policies: Sequence[RetentionPolicy], db: Connection) -> None:
+            if dialect_of(db) == "postgres":
+                db.execute(statement("lift_transaction_timeout"))
             installation.lock_installation(db)
             changes[target] = installation.plan_install(db, policies, forget)
-            _apply(db, changes[target], allow_published=allow_published)
+            with backups.collect_messages(db) as messages[target]:
+                _apply(db, changes[target], allow_published=allow_published)
 
         for target, policies in self._selected_targets(or_default=bool(forget)):
             if forget:
@@ -64,7 +69,7 @@ class Lifecycle:
                 if retired:
                     audit(retired)
             target.alter_schema(partial(install, target, policies))
-            _log_effects(changes[target])
+            _log_effects(changes[target], messages[target])
         _warn_if_unmatched(forget, changes.values())
         for target in changes:
             while migrate_next(target):
@@ -127,8 +132,6 @@ class Lifecycle:
                 comments.append(f"They are for the database of: {', '.join(policy.name for policy in policies)}.")
             if change.publications:
                 comments.append(f"Run them on every subscriber of {', '.join(change.publications)} first.")
-            if change.backup_roles:
-                comments.append(f"Warning: {change.backup_warning}; {change.backup_hint}")
             comments += [f"They end a legal hold source: {source}" for source in change.retired]
             header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
             sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
@@ -151,9 +154,9 @@ def _apply(db: Connection, change: SchemaChange, *, allow_published: bool = Fals
         ) from exc
 
 
-def _log_effects(change: SchemaChange) -> None:
-    if change.backup_roles:
-        _log.warning("%s; %s", change.backup_warning, change.backup_hint)
+def _log_effects(change: SchemaChange, messages: Iterable[str]) -> None:
+    for message in messages:
+        _log.warning("%s", message)
     for source in change.retired:
         _log.warning("ended a legal hold source: %s", source)
     for table in change.unguarded:

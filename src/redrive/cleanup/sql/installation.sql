@@ -9,6 +9,10 @@ SELECT
     has_database_privilege(current_database(), 'CREATE') AS may_create
 FROM current_schema() AS name
 
+-- name: lift_transaction_timeout (postgres)
+-- The setting exists since PostgreSQL 17. Each statement still has a timeout.
+SELECT set_config(name, '0', true) FROM pg_settings WHERE name = 'transaction_timeout'
+
 -- name: schema_name (postgres)
 SELECT (parse_ident(:schema))[1]
 
@@ -21,6 +25,11 @@ FROM pg_proc WHERE oid = to_regproc(:name)
 -- name: create_function (postgres)
 CREATE OR REPLACE FUNCTION <name>() RETURNS <result>
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = <path> AS $$<body>$$
+
+-- name: restrict_trigger_function (postgres)
+-- The function runs as its owner, so roles that only read the schema must not attach it to tables of their own. A
+-- trigger fires without this privilege.
+REVOKE EXECUTE ON FUNCTION <name>() FROM PUBLIC
 
 -- name: installed_triggers (postgres)
 SELECT

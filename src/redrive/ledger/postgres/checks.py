@@ -1,4 +1,4 @@
-"""``redrive check`` on PostgreSQL: server, settings, connection pooling and privileges."""
+"""``redrive check`` on PostgreSQL: server, settings, connection pooling, privileges and backups."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.checks import CheckResult
-from redrive.ledger.postgres import install, migrate
+from redrive.ledger.postgres import backups, install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect, connect_listener, translate_errors
 from redrive.ledger.postgres.statements import get_statement
 
@@ -74,6 +74,7 @@ def run_checks(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
             yield _check_listen(conn, url)
         yield _check_connection_headroom(*_rows(conn, url, "check_connections")[0])
         yield from _check_ledger(conn, url, environment, server.user)
+        yield from _check_backups(conn)
 
 
 def _check_settings(settings: Mapping[str, str]) -> Iterator[CheckResult]:
@@ -198,6 +199,15 @@ def _check_ledger(
     if not missing_privileges and not pending:
         yield _check_sequences(_rows(conn, url, "check_sequences"))
         yield _check_claim(conn, url)
+
+
+def _check_backups(conn: psycopg.Connection[Any]) -> Iterator[CheckResult]:
+    """Name the roles for which ``pg_dump`` fails because of redrive, and the forms of it that do not restore."""
+    for problem in backups.find_locked_out_roles(conn):
+        yield checks.warning("backup role", *problem)
+    yield checks.ok("backups", "a --data-only restore fails on the ledger's triggers; use pg_restore --section instead")
+    for problem in backups.find_incomplete_schemas(conn):
+        yield checks.ok("backups", "; ".join(problem))
 
 
 def _check_sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:

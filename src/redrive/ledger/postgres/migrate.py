@@ -82,7 +82,7 @@ def apply(
 
     Raises:
         Conflict: A breaking migration would affect running workers of an older release, and ``force`` is not set; or a
-            publication includes the ledger, and ``allow_published`` is not set.
+            publication includes the ledger, and ``allow_published`` is not set; or a backup role would lose access.
         LedgerReadOnly: A privilege is missing.
         LedgerBusy: A lock was not acquired in time.
     """

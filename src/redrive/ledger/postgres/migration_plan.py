@@ -2,7 +2,8 @@
 
 A new ledger is created in one transaction. An upgrade runs beside the application, in these steps:
 
-1. Each migration has its own short transaction, which records it provisionally, under its negated number.
+1. Each migration has its own short transaction, which records it provisionally, under its negated number. Its new
+   tables and sequences get the grants that all the others have.
 2. Its indexes on existing tables are built concurrently.
 3. The last transaction replaces the SQL functions and makes the records final.
 
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 
 from redrive.ledger.migrate import SchemaMigration, sql_literal
 from redrive.ledger.postgres import install
+from redrive.ledger.postgres.backups import keeping_backup_roles
 from redrive.ledger.postgres.connect import PostgresUrl
 from redrive.ledger.postgres.migration_file import divide, schema_changes, split_statements
 from redrive.ledger.postgres.statements import get_statement
@@ -29,6 +31,9 @@ _UNPLANNED_LOCK_WAIT_MS: Final = 50
 _CLAIMS_WAIT_MS: Final = 2000
 """The wait for running claims. Only other claims and changes to limits queue behind it."""
 _PARKING_VERSION: Final = 72
+_UNGRANTED_TABLES: Final = ("alert_group", "foreign_task")
+_UNGRANTED_VERSION: Final = 75
+"""The schema version of 0.7.0, which created ``_UNGRANTED_TABLES`` without copying any grants to them."""
 _PARAMETER: Final = re.compile(r"\$(\d+)")
 
 
@@ -83,19 +88,18 @@ class MigrationPlan:
             self._named("migration_assume_owner"),
             *([base_script, *changes, function_script] if self.installs_functions else changes),
         ]
-        return self._transaction("changing the subscriber's schema", statements)
+        with_grants = self._copying_grants if self.version else keeping_backup_roles
+        return self._transaction("changing the subscriber's schema", with_grants(statements))
 
     def _creation_step(self) -> Step:
-        statements = self._guard(0)
-        if not self.has_schema:
-            statements.append(self._named("migration_schema"))
+        statements = [] if self.has_schema else [self._named("migration_schema")]
         base_script, function_script = install.functions()
         statements += [self._named("migration_assume_owner"), self._named("migration_table"), base_script]
         for migration in self.migrations:
             statements += [migration.text, self._record(migration, migration.version)]
         statements += [function_script, self._record_functions()]
         statements.append(self._named("ledger_insert", self.environment, self.now))
-        return self._transaction("creating the ledger", statements)
+        return self._transaction("creating the ledger", [*self._guard(0), *keeping_backup_roles(statements)])
 
     def _upgrade_steps(self) -> Iterator[Step]:
         guard = self._guard(self.reached)
@@ -112,8 +116,7 @@ class MigrationPlan:
                         self._named("migration_assume_owner"),
                         *new_functions,
                         self._record(migration, -migration.version),
-                        *self._lock(parts.tables),
-                        *parts.statements,
+                        *self._copying_grants([*self._lock(parts.tables), *parts.statements]),
                     ],
                 )
                 new_functions = []
@@ -148,6 +151,15 @@ class MigrationPlan:
                 queries.insert(0, self._named("migration_index_settings", int(self.lock_wait_s * 1000)))
                 queries.append(self._named("migration_index_settings_reset"))
             yield Step(f"building index {name}", tuple(map(self._render, queries)))
+
+    def _copying_grants(self, statements: Iterable[str]) -> list[str]:
+        """Surround statements with those that give their new tables and sequences the grants of the existing ones."""
+        ungranted = _UNGRANTED_TABLES if self.version <= _UNGRANTED_VERSION else ()
+        return [
+            self._named("migration_remember_relations", _array(ungranted)),
+            *statements,
+            self._named("migration_copy_grants"),
+        ]
 
     def _numbered_migrations(self) -> list[SchemaMigration]:
         return [migration for migration in self.migrations if migration.version != install.ROW]

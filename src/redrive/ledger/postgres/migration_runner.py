@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from redrive.errors import LedgerBusy
+from redrive.errors import Conflict, LedgerBusy
 from redrive.ledger.migrate import Progress, SchemaMigration
+from redrive.ledger.postgres import backups
 from redrive.ledger.postgres.blockers import BlockerMonitor
 from redrive.ledger.postgres.connect import connect, get_sqlstate
 from redrive.ledger.postgres.migration_plan import BEGIN, MigrationPlan, Step
@@ -22,7 +23,8 @@ _REPORT_INTERVAL_S: Final = 5.0
 _LOCK_NOT_AVAILABLE: Final = "55P03"
 _TABLE_BUSY: Final = "RD020"
 _OTHER_MIGRATION: Final = "55006"
-_CANCELLED: Final = "57014"
+_CANCELLED: Final = ("57014", "25P04")
+"""A statement timeout and a transaction timeout."""
 _INTERNAL_ERROR: Final = "XX000"
 _RETRYABLE: Final = (_LOCK_NOT_AVAILABLE, "40001", "40P01")
 """A lock timeout, a step that another process has run, and a deadlock."""
@@ -41,7 +43,7 @@ def run(
     After a lock timeout or another process's progress, continue with the result of ``replan``.
     """
     with ExitStack() as stack:
-        stack.enter_context(_forward_notices(conn, progress))
+        stack.enter_context(forward_notices(conn, progress))
         if len(plan.steps()) > 1:
             stack.enter_context(_exclusive(plan, progress))
             plan = replan()
@@ -78,11 +80,13 @@ def _try_step(
             return False
         if state == _OTHER_MIGRATION:
             raise _other_migration_error(plan) from exc
-        if state == _CANCELLED:
+        if state in _CANCELLED:
             raise LedgerBusy(
                 f"ledger {plan.url.where}: the server cancelled the migration while {step.title}",
-                hint=f"if a statement_timeout is the cause, connect without a pooler; {_RESUME}",
+                hint=f"if statement_timeout or transaction_timeout is the cause, connect without a pooler; {_RESUME}",
             ) from exc
+        if problem := backups.refusal(exc):
+            raise Conflict(f"ledger {plan.url.where}: {problem.message}", hint=problem.hint) from exc
         if state in (_TABLE_BUSY, _LOCK_NOT_AVAILABLE):
             reason = str(exc).partition("\n")[0] if state == _TABLE_BUSY else monitor.wait_reason()
             raise LedgerBusy(
@@ -122,7 +126,9 @@ def _exclusive(plan: MigrationPlan, progress: Progress) -> Iterator[None]:
 
 
 @contextmanager
-def _forward_notices(conn: psycopg.Connection[Any], progress: Progress) -> Iterator[None]:
+def forward_notices(conn: psycopg.Connection[Any], progress: Progress) -> Iterator[None]:
+    """Pass the server's INFO messages to ``progress`` within a block."""
+
     def forward(notice: psycopg.errors.Diagnostic) -> None:
         if notice.severity_nonlocalized == "INFO":
             progress(notice.message_primary or "")

@@ -4,7 +4,8 @@
 -- name: migration_settings (postgres)
 -- Settings for a migration transaction. $1 lock timeout, in milliseconds unless it has a unit
 SELECT set_config('lock_timeout', $1::text, true), set_config('statement_timeout', '0', true),
-       set_config('search_path', 'pg_catalog', true), set_config('client_min_messages', 'warning', true)
+       set_config('search_path', 'pg_catalog', true), set_config('client_min_messages', 'warning', true),
+       (SELECT set_config(name, '0', true) FROM pg_settings WHERE name = 'transaction_timeout')  -- PostgreSQL 17
 
 -- name: migration_guard (postgres)
 -- Wait for a concurrent migration, then require the state for which this step was planned. Every release uses this
@@ -125,16 +126,69 @@ BEGIN
 END
 $$
 
+-- name: migration_remember_relations (postgres)
+-- Store the tables and sequences whose grants migration_copy_grants copies. $1 tables to omit, as an array literal
+SELECT set_config('redrive.relations', coalesce(array_agg(oid), '{}')::text, true) IS NULL FROM pg_class
+WHERE relnamespace = '{schema}'::regnamespace AND relkind IN ('r', 'S') AND relname <> ALL ($1::text::name[])
+
+-- name: migration_copy_grants (postgres)
+-- Grant each role the privileges on the new tables that it has on all the stored ones, and likewise for sequences.
+-- Workers only read schema_migration. A role that inherits a privilege from a group or PUBLIC gets no grant of its own.
+DO $$
+DECLARE
+  stored constant oid[] := current_setting('redrive.relations');
+  granted text[] := '{}';
+  new_relation record;
+  holder record;
+BEGIN
+  FOR new_relation IN
+    SELECT oid, relkind FROM pg_class
+    WHERE relnamespace = '{schema}'::regnamespace AND relkind IN ('r', 'S') AND oid <> ALL (stored)
+      AND pg_has_role(relowner, 'USAGE')
+  LOOP
+    FOR holder IN
+      WITH models AS MATERIALIZED (
+        SELECT oid, relname FROM pg_class WHERE oid = ANY (stored) AND relkind = new_relation.relkind
+      ), holders AS MATERIALIZED (
+        SELECT role.*, privilege
+        FROM (SELECT oid, quote_ident(rolname) FROM pg_roles UNION ALL VALUES (0, 'PUBLIC')) AS role (oid, name),
+             unnest(CASE new_relation.relkind WHEN 'S' THEN ARRAY['SELECT', 'USAGE', 'UPDATE']
+                    ELSE ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE'] END) AS privilege
+        WHERE EXISTS (TABLE models) AND NOT EXISTS (
+          SELECT FROM models WHERE (privilege = 'SELECT' OR relname <> 'schema_migration')
+            AND NOT CASE new_relation.relkind WHEN 'S' THEN has_sequence_privilege(role.oid, models.oid, privilege)
+                    ELSE has_table_privilege(role.oid, models.oid, privilege) END)
+      )
+      SELECT * FROM holders AS member
+      WHERE NOT CASE new_relation.relkind WHEN 'S' THEN has_sequence_privilege(oid, new_relation.oid, privilege)
+                ELSE has_table_privilege(oid, new_relation.oid, privilege) END
+        AND NOT EXISTS (SELECT FROM holders WHERE privilege = member.privilege AND oid <> member.oid
+                          AND (oid = 0 OR pg_has_role(member.oid, oid, 'USAGE')))
+      ORDER BY name
+    LOOP
+      EXECUTE format('GRANT %s ON %s TO %s', holder.privilege, new_relation.oid::regclass, holder.name);
+      granted := array_remove(granted, holder.name) || holder.name;
+    END LOOP;
+  END LOOP;
+  IF granted <> '{}' THEN
+    RAISE INFO 'granted these roles the privileges on the new tables that they have on all others: %',
+      array_to_string(granted, ', ');
+  END IF;
+END
+$$
+
 -- name: migration_confirm (postgres)
 -- Turn the provisional records of migrations up to $1 into final ones.
 UPDATE {schema}.schema_migration SET version = -version WHERE version BETWEEN -$1::integer AND -1
 
 -- name: migration_index_settings (postgres)
 -- A concurrent build cannot run in a transaction, so these apply to the session. $1 lock timeout in milliseconds
-SET statement_timeout = 0; SET lock_timeout = $1
+SET statement_timeout = 0; SET lock_timeout = $1;
+SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout'
 
 -- name: migration_index_settings_reset (postgres)
-RESET statement_timeout; RESET lock_timeout
+RESET statement_timeout; RESET lock_timeout;
+SELECT set_config(name, reset_val, false) FROM pg_settings WHERE name = 'transaction_timeout'
 
 -- name: migration_index_drop (postgres)
 DROP INDEX CONCURRENTLY IF EXISTS {schema}.{index}
@@ -142,7 +196,8 @@ DROP INDEX CONCURRENTLY IF EXISTS {schema}.{index}
 -- name: migration_exclusive (postgres)
 -- Try to become the only process that runs the steps of an upgrade, until this transaction ends.
 SELECT pg_try_advisory_xact_lock(hashtextextended('redrive.upgrade.{schema}', 0)),
-       set_config('idle_in_transaction_session_timeout', '0', true)
+       set_config('idle_in_transaction_session_timeout', '0', true),
+       (SELECT set_config(name, '0', true) FROM pg_settings WHERE name = 'transaction_timeout')
 
 -- name: migration_forget_parked_flows (postgres)
 DELETE FROM {schema}.parked_flow

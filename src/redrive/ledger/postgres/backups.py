@@ -1,0 +1,74 @@
+"""Keeps the backups of a PostgreSQL database working when the ledger or sweeps add tables to it.
+
+A backup role is a role that can dump every row of the database. It keeps read access to the schemas, tables and
+sequences that redrive adds, and no other role gains any. The rule runs on the server, so a printed script applies it to
+the roles of whichever database it is run in.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import cache
+from importlib.resources import files
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from redrive.ledger.statements import read, strip_comments
+
+if TYPE_CHECKING:
+    import psycopg
+
+_ROLE_LOCKED_OUT: Final = "RD021"
+_READ_PRIVILEGES: Final = ("USAGE ON SCHEMA", "SELECT ON ALL TABLES IN SCHEMA", "SELECT ON ALL SEQUENCES IN SCHEMA")
+_FRAGMENT: Final = re.compile(r"\{(\w+)\}")
+
+
+class BackupProblem(NamedTuple):
+    """A backup that does not work, and how to fix it."""
+
+    message: str
+    hint: str
+
+
+def keeping_backup_roles(statements: Iterable[str]) -> list[str]:
+    """Surround the statements of a transaction that creates tables with those that let backup roles read the tables.
+
+    The transaction names the roles that it granted in an INFO message, or fails with a :func:`refusal`.
+    """
+    return [_statement("remember_backup_roles"), *statements, _statement("keep_backup_roles")]
+
+
+def refusal(error: Any) -> BackupProblem | None:
+    """Return the reason if a driver error means that a backup role could not be given access to the new tables."""
+    if getattr(error, "sqlstate", None) != _ROLE_LOCKED_OUT:
+        return None
+    return BackupProblem(error.diag.message_primary, f"nothing was changed; {error.diag.message_hint}")
+
+
+def find_locked_out_roles(conn: psycopg.Connection[Any]) -> list[BackupProblem]:
+    """Describe the roles that can dump every table except redrive's."""
+    return [
+        BackupProblem(
+            f"role {role} can read every table except redrive's, so pg_dump fails for it",
+            "if it takes backups, run as the owner of redrive's tables: "
+            + "; ".join(f"GRANT {privilege} {schemas} TO {role}" for privilege in _READ_PRIVILEGES),
+        )
+        for role, schemas in conn.execute(_statement("locked_out_roles"))
+    ]
+
+
+def find_incomplete_schemas(conn: psycopg.Connection[Any]) -> list[BackupProblem]:
+    """Describe the schemas that cannot be restored alone, because their legal hold triggers need redrive's schema."""
+    return [
+        BackupProblem(
+            f"a dump of only schema {schema} lacks the function of its hold triggers, and restores with errors",
+            f"dump the whole database, or use: pg_dump -n {schema} -n {function_schema}",
+        )
+        for schema, function_schema in conn.execute(_statement("guarded_schemas"))
+    ]
+
+
+@cache
+def _statement(name: str) -> str:
+    text = strip_comments(read(files("redrive.ledger") / "sql" / "templates", "postgres")[name])
+    return _FRAGMENT.sub(lambda fragment: _statement(fragment[1]), text)
