@@ -15,6 +15,7 @@ from redrive.access.declaration import get, operation, post
 from redrive.cleanup import archive_report, confirmation, ledger_retention, listing, report
 from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.archive_tables import tables_for
+from redrive.cleanup.backups import check_backups
 from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
 from redrive.cleanup.check import PolicyFinding, by_severity
 from redrive.cleanup.cleaner import Cleaner
@@ -213,7 +214,8 @@ class Sweeps:
 
         Returns errors first, then warnings, then notes.
         """
-        return self._check(policy, read_only=True)
+        policies = self._policies.values() if policy is None else [self._cleanup_policy(policy)]
+        return by_severity([*self._check(policy, read_only=True), *check_backups(self._targets, policies)])
 
     @operation(Role.ADMIN, "rehearse sweeps", endpoint=post("/sweeps/rehearsals", "rehearse_policies"))
     @translate_errors()
