@@ -114,6 +114,10 @@ def test_only_roles_that_can_dump_everything_get_access(
         "SELECT FROM information_schema.table_privileges WHERE grantee = current_user AND privilege_type <> 'SELECT'"
     )
     assert shop.run(writes, "bypassing") == []
+    assert shop.run("SELECT has_function_privilege('redrive_cleanup.redrive_guard_holds()', 'EXECUTE')", "member") == [
+        (False,)
+    ]
+    shop.run("INSERT INTO hold (id) VALUES (1)", "one_tenant")
 
 
 def test_init_and_install_name_the_roles_that_they_grant(shop: ManagedDatabase, tmp_path: Path) -> None:
@@ -177,6 +181,16 @@ def test_checks_name_a_role_that_can_dump_everything_else_with_its_grants(shop: 
     shop.run(advice.rpartition(": ")[2])
     assert shop.can_dump("backup")
     assert backup_warnings(shop) == []
+
+
+def test_install_names_a_role_that_dumps_everything_but_the_ledger(
+    shop: ManagedDatabase, caplog: pytest.LogCaptureFixture
+) -> None:
+    opening.create(shop.url(), ENVIRONMENT)
+    backup = shop.add_role("backup", READ_PUBLIC)
+    init_and_install(shop)
+    assert f"redrive_cleanup TO {backup}" in caplog.text
+    assert grantees(shop) == set()
 
 
 @pytest.mark.parametrize("method", ["command", "script"])

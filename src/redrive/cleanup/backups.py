@@ -35,17 +35,18 @@ def collect_messages(db: Connection) -> Iterator[list[str]]:
 
 
 def check_backups(targets: SweptDatabases, policies: Iterable[RetentionPolicy]) -> Iterator[PolicyFinding]:
-    """Yield the roles and forms of ``pg_dump`` that do not work, under the name of each database's first policy."""
+    """Warn about the roles that can dump everything except redrive's tables, under each database's first policy."""
     first_policies: dict[SweptDatabase, str] = {}
     for policy in policies:
         first_policies.setdefault(targets.for_policy(policy), policy.name)
     for target, name in first_policies.items():
-        with target.read_transaction() as db:
-            if dialect_of(db) == "postgres":
-                for problem in backups.find_locked_out_roles(_driver_connection(db)):
-                    yield PolicyFinding(name, False, *problem)
-                for problem in backups.find_incomplete_schemas(_driver_connection(db)):
-                    yield PolicyFinding(name, False, *problem, is_note=True)
+        yield from (PolicyFinding(name, False, *problem) for problem in find_locked_out_roles(target))
+
+
+def find_locked_out_roles(target: SweptDatabase) -> list[backups.BackupProblem]:
+    """Describe the roles that can dump every table of a swept database except redrive's."""
+    with target.read_transaction() as db:
+        return backups.find_locked_out_roles(_driver_connection(db)) if dialect_of(db) == "postgres" else []
 
 
 def _driver_connection(db: Connection) -> Any:

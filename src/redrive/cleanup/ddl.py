@@ -66,6 +66,11 @@ class Ddl:
             can_use_separate = schemas.present or schemas.may_create
             self.schema = schemas.installed or (schemas.separate if can_use_separate else schemas.current)
 
+    @property
+    def is_separate(self) -> bool:
+        """Whether redrive's tables are, or will be, in a PostgreSQL schema of their own."""
+        return bool(self.schema) and self.schema == self.separate_schema
+
     def exists(self, table: Table) -> bool:
         """Return whether one of redrive's tables is installed."""
         return sa.inspect(self._db).has_table(table.name)

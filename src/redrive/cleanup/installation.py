@@ -38,7 +38,7 @@ from redrive.cleanup.tables import (
 )
 from redrive.cleanup.triggers import TriggerChanges
 from redrive.errors import ConfigError, Conflict
-from redrive.ledger.postgres.backups import keeping_backup_roles
+from redrive.ledger.postgres.backups import describe_guard_schema, keeping_backup_roles
 
 _INSTALL_LOCK_KEY: Final = 0x72656472_73776565
 """The advisory lock that serialises installations, including those of earlier releases."""
@@ -60,6 +60,8 @@ class SchemaChange:
     """A description of each hold source that stops protecting rows."""
     forgotten: Collection[str] = ()
     """The policies to forget that had a retired hold source or a guard."""
+    dump_warning: str | None = None
+    """The form of ``pg_dump`` that stops working, if the change adds the first guard."""
 
     def apply(self, db: Connection, *, allow_published: bool = False) -> None:
         """Execute the statements. Raises :class:`ConfigError` if that could stop logical replication."""
@@ -137,6 +139,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     statements += [*record_statements, *(sql for record in adopted for sql in write_record(ddl, record, None))]
     forgotten = triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted} | set(retired_links)
+    is_first_guard = bool(required_triggers) and not triggers.installed
     return SchemaChange(
         statements=statements,
         publications=publications,
@@ -144,6 +147,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         kept=kept_guards,
         retired=describe_links(link for links in retired_links.values() for link in links),
         forgotten=forgotten,
+        dump_warning=describe_guard_schema(ddl.schema) if is_first_guard and ddl.is_separate else None,
     )
 
 
@@ -188,7 +192,7 @@ def _plan_statements(
         indexes += archive.create_indexes(archive_graphs)
     new_objects = [*ddl.create_schema(), *create, *indexes]
     statements = [
-        *(keeping_backup_roles(new_objects) if create and ddl.schema else new_objects),
+        *(keeping_backup_roles(new_objects) if new_objects and ddl.schema else new_objects),
         *(sql for holds in guards for sql in ddl.count_holds(holds)),  # scans the hold tables before they are locked
         *ddl.create_functions(),
         *triggers.statements(),

@@ -69,6 +69,8 @@ class Lifecycle:
                 if retired:
                     audit(retired)
             target.alter_schema(partial(install, target, policies))
+            if changes[target].statements:  # a role that dumps everything but the ledger may need the new tables
+                messages[target] += map("; ".join, backups.find_locked_out_roles(target))
             _log_effects(changes[target], messages[target])
         _warn_if_unmatched(forget, changes.values())
         for target in changes:
@@ -132,6 +134,8 @@ class Lifecycle:
                 comments.append(f"They are for the database of: {', '.join(policy.name for policy in policies)}.")
             if change.publications:
                 comments.append(f"Run them on every subscriber of {', '.join(change.publications)} first.")
+            if change.dump_warning:
+                comments.append(f"Warning: {change.dump_warning}")
             comments += [f"They end a legal hold source: {source}" for source in change.retired]
             header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
             sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
@@ -155,7 +159,7 @@ def _apply(db: Connection, change: SchemaChange, *, allow_published: bool = Fals
 
 
 def _log_effects(change: SchemaChange, messages: Iterable[str]) -> None:
-    for message in messages:
+    for message in filter(None, [*messages, change.dump_warning]):
         _log.warning("%s", message)
     for source in change.retired:
         _log.warning("ended a legal hold source: %s", source)

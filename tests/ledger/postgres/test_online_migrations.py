@@ -247,6 +247,23 @@ def test_second_migrator_waits_for_an_index_build_and_finds_nothing_to_do(
         assert query(url, "SHOW statement_timeout") == query(url, "SHOW lock_timeout") == [("0",)]
 
 
+@pytest.mark.parametrize("method", ["command", "script"])
+def test_migration_and_index_build_outlast_the_databases_timeouts(
+    postgres: PostgresServer, database: str, upgrade: Callable[..., None], method: str
+) -> None:
+    query(database, "CREATE FUNCTION slow(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1 FROM pg_sleep(1.2)'")
+    slow_index = "SELECT public.slow('');\nCREATE INDEX slow ON {schema}.ledger (public.slow(environment));\n"
+    upgrade(SchemaMigration(NEXT, "slow", slow_index))
+    timeouts = "SELECT name FROM pg_settings WHERE name IN ('statement_timeout', 'transaction_timeout')"  # since 17
+    for (setting,) in query(database, timeouts):
+        query(database, f"ALTER DATABASE {database.rpartition('/')[2]} SET {setting} = '1s'")
+    if method == "script":
+        psql(postgres, database, opening.migration_script(database, ENVIRONMENT))
+    else:
+        opening.create(database, ENVIRONMENT)
+    assert opening.pending_migrations(database) == ((), ())
+
+
 def test_printed_script_does_nothing_after_a_failed_step_even_if_errors_are_ignored(
     postgres: PostgresServer, database: str, upgrade: Callable[..., None]
 ) -> None:

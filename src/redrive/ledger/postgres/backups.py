@@ -57,15 +57,17 @@ def find_locked_out_roles(conn: psycopg.Connection[Any]) -> list[BackupProblem]:
     ]
 
 
-def find_incomplete_schemas(conn: psycopg.Connection[Any]) -> list[BackupProblem]:
-    """Describe the schemas that cannot be restored alone, because their legal hold triggers need redrive's schema."""
+def find_unsupported_forms(conn: psycopg.Connection[Any]) -> list[str]:
+    """Describe the forms of ``pg_dump`` and ``pg_restore`` that redrive's triggers break, and their replacements."""
     return [
-        BackupProblem(
-            f"a dump of only schema {schema} lacks the function of its hold triggers, and restores with errors",
-            f"dump the whole database, or use: pg_dump -n {schema} -n {function_schema}",
-        )
-        for schema, function_schema in conn.execute(_statement("guarded_schemas"))
+        "a --data-only restore fails on the ledger's triggers: use pg_restore --section instead",
+        *(describe_guard_schema(schema) for (schema,) in conn.execute(_statement("guard_schema"))),
     ]
+
+
+def describe_guard_schema(schema: str) -> str:
+    """Explain that dumps must include ``schema``, which has the function of the triggers on legal hold tables."""
+    return f"pg_dump -n omits the function of the hold triggers, and its restore fails, unless you add -n {schema}"
 
 
 @cache

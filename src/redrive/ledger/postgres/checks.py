@@ -205,9 +205,7 @@ def _check_backups(conn: psycopg.Connection[Any]) -> Iterator[CheckResult]:
     """Name the roles for which ``pg_dump`` fails because of redrive, and the forms of it that do not restore."""
     for problem in backups.find_locked_out_roles(conn):
         yield checks.warning("backup role", *problem)
-    yield checks.ok("backups", "a --data-only restore fails on the ledger's triggers; use pg_restore --section instead")
-    for problem in backups.find_incomplete_schemas(conn):
-        yield checks.ok("backups", "; ".join(problem))
+    yield checks.ok("backups", "; ".join(backups.find_unsupported_forms(conn)))
 
 
 def _check_sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:

@@ -24,6 +24,7 @@ CASE
             AND has_schema_privilege(reader.oid, relation.relnamespace, 'USAGE')) THEN 'denied'
   WHEN NOT relation.relrowsecurity OR reader.rolbypassrls
        OR pg_has_role(reader.oid, relation.relowner, 'USAGE') AND NOT relation.relforcerowsecurity THEN 'full'
+  WHEN relation.is_ours THEN 'policy'  -- an archive follows the policies of its sources
   WHEN (SELECT bool_or(polpermissive AND is_open) AND bool_and(polpermissive OR is_open)
         FROM pg_policy, LATERAL (SELECT coalesce(pg_get_expr(polqual, polrelid) = 'true', false)) AS policy (is_open)
         WHERE polrelid = relation.oid AND polcmd IN ('r', '*')
@@ -100,12 +101,7 @@ BEGIN
         EXECUTE format('GRANT SELECT ON %s TO %s', relation.name, reader.name);
         granted := array_remove(granted, reader.name) || reader.name;
       END IF;
-      CONTINUE WHEN NOT relation.relrowsecurity;
-      IF reader.uses_policies AND ({access}) = 'filtered' THEN
-        EXECUTE format('CREATE POLICY %I ON %s FOR SELECT TO %s USING (true)', 'backup_' || reader.oid, relation.name, reader.name);
-        granted := array_remove(granted, reader.name) || reader.name;
-      END IF;
-      IF ({access}) NOT IN ('full', CASE WHEN reader.uses_policies THEN 'policy' ELSE 'full' END) THEN
+      IF NOT reader.uses_policies AND ({access}) <> 'full' THEN
         RAISE SQLSTATE 'RD021' USING
           MESSAGE = format('role %s could no longer dump the database, because %s needs row-level security',
                            reader.name, relation.name),
@@ -135,9 +131,9 @@ SELECT quote_ident(rolname), schemas FROM locked_out AS member
 WHERE NOT EXISTS (SELECT FROM locked_out WHERE oid <> member.oid AND pg_has_role(member.oid, oid, 'USAGE'))
 ORDER BY rolname
 
--- name: guarded_schemas (postgres)
--- The schemas with tables whose guard calls a function in another schema, and the schemas of those functions.
-SELECT DISTINCT CAST(CAST(relnamespace AS regnamespace) AS text), CAST(CAST(pronamespace AS regnamespace) AS text)
+-- name: guard_schema (postgres)
+-- The schema of a function that guards legal hold tables in another schema. There can be one for each tenant.
+SELECT CAST(CAST(pronamespace AS regnamespace) AS text)
 FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid JOIN pg_class ON pg_class.oid = tgrelid
 WHERE proname = 'redrive_guard_holds' AND pronamespace <> relnamespace
-ORDER BY 1, 2
+ORDER BY 1 LIMIT 1
