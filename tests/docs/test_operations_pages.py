@@ -23,7 +23,9 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ok("init")
 
 
-@pytest.mark.parametrize("name", ["operate/maintenance.md", "operate/alerts.md", "operate/access.md"])
+@pytest.mark.parametrize(
+    "name", ["operate/maintenance.md", "operate/backups.md", "operate/alerts.md", "operate/access.md"]
+)
 def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
     commands = re.findall(r"^\$ redrive ([^#>\n]+)", (DOCS / name).read_text("utf-8"), re.MULTILINE)
     finite = [command for command in commands if "--listen" not in command]
