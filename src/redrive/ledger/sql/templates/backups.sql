@@ -120,11 +120,12 @@ $$
 -- name: locked_out_roles (postgres)
 -- The roles that can dump everything except redrive's relations, each with the schemas of those that it cannot read. A
 -- role is omitted if it inherits from another in the result.
-{relations}, scope AS (SELECT * FROM relations WHERE NOT is_ours), locked_out AS MATERIALIZED (
+{relations}, scope AS (SELECT * FROM relations WHERE NOT is_ours),
+ours AS MATERIALIZED (SELECT * FROM relations WHERE is_ours), locked_out AS MATERIALIZED (
   SELECT reader.oid, rolname, schemas
   FROM pg_roles AS reader, LATERAL (
     SELECT string_agg(DISTINCT CAST(CAST(relnamespace AS regnamespace) AS text), ', ')
-    FROM relations AS relation WHERE is_ours AND {access} = 'denied') AS denied (schemas)
+    FROM ours AS relation WHERE {access} = 'denied') AS denied (schemas)
   WHERE CASE WHEN schemas IS NOT NULL THEN {dumps_scope} END
 )
 SELECT quote_ident(rolname), schemas FROM locked_out AS member
