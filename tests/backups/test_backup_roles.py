@@ -166,6 +166,17 @@ def test_init_and_install_refuse_if_they_may_not_grant_access_to_their_schema(
     assert shop.can_dump("backup")
 
 
+def test_install_refuses_if_the_archives_row_security_would_stop_the_owners_backup(shop: ManagedDatabase) -> None:
+    shop.run(ROW_SECURITY)
+    shop.add_role("administrator", options=f"LOGIN IN ROLE {shop.role('owner')}")
+    with application(shop, "administrator", archive="30d") as app, pytest.raises(ConfigError, match=shop.role("owner")):
+        app.sweeps.install()
+    assert shop.run("SELECT to_regnamespace('redrive_cleanup')") == [(None,)]
+    with application(shop, archive="30d") as app:
+        app.sweeps.install()
+    assert shop.can_dump("owner")
+
+
 def test_checks_name_a_role_that_can_dump_everything_else_with_its_grants(shop: ManagedDatabase) -> None:
     init_and_install(shop)
     readers = shop.add_role("readers", READ_PUBLIC, "NOLOGIN")

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from tests.support.earlier_release import Release
 from tests.support.every_feature import POLICIES, create_application_tables, every_feature
 from tests.support.managed_database import READ_PUBLIC, ManagedDatabase, managed_database
 from tests.support.services.postgres import PostgresServer
@@ -113,6 +114,45 @@ def test_backup_restores_every_row(
     assert copy.contents() == expected_contents(production, FORMS[form])
 
 
+@pytest.mark.full
+def test_backup_through_a_row_security_policy_restores_the_archive_of_a_dropped_table(
+    postgres: PostgresServer, tmp_path: Path
+) -> None:
+    with managed_database(postgres) as source, source.sibling() as copy:
+        create_application_tables(source.url())
+        source.run("ALTER TABLE log ENABLE ROW LEVEL SECURITY")
+        source.add_role("backup", READ_PUBLIC + "; CREATE POLICY backup ON log FOR SELECT TO {role} USING (true)")
+        with every_feature(source.url()):
+            source.run("DROP TABLE log")
+        assert back_up_and_restore(source, "backup", FORMS["row_security"], copy, tmp_path) == ""
+        assert copy.contents() == source.contents()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
+def test_backups_work_after_an_upgrade_with_archives(postgres: PostgresServer, tmp_path: Path, version: str) -> None:
+    (tmp_path / "redrive.toml").write_text(
+        '[cleanup.logs]\ntable = "log"\ntenant = "tenant"\nage = "at"\nkeep = "180d"\narchive = "30d"\nholds = false\n'
+    )
+    with managed_database(postgres) as source:
+        create_application_tables(source.url())
+        add_backup_roles(source)
+        release = Release(version, source.url(), tmp_path)
+        for command in ("init", "retention install", "sweep run logs", "worker --burst"):
+            release.run(*command.split())
+        assert source.run("SELECT count(*) FROM log") == [(1,)]
+        for result in opening.run_checks(source.url(), "development"):
+            if result.check == "backup role":
+                source.run(result.advice.rpartition(": ")[2])
+        with Redrive(source.url(), cleanup={"logs": POLICIES["logs"]}) as app:
+            app.init()
+            app.sweeps.install()
+        for role in ROLES:
+            with source.sibling() as copy:
+                assert back_up_and_restore(source, role, FORMS["single_transaction"], copy, tmp_path) == ""
+                assert copy.contents() == source.contents()
+
+
 def test_restored_database_verifies_and_restores_its_archives(
     production: ManagedDatabase, copy: ManagedDatabase, tmp_path: Path
 ) -> None:
@@ -136,6 +176,7 @@ def test_dump_of_only_the_public_schema_is_named_by_the_check_and_loses_only_the
     assert alternative in FORMS["public_and_sweeps"].dump
     assert any(alternative in result.value for result in opening.run_checks(production.url(), "development"))
     with Redrive(copy.url(), cleanup=POLICIES) as app:
+        app.init()
         assert alternative in app.sweeps.install_sql()
         app.sweeps.install()
         assert alternative in caplog.text
