@@ -6,7 +6,7 @@ import secrets
 import threading
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 
 import psycopg
@@ -65,10 +65,14 @@ def role_url(swept: Swept, *privileges: str) -> Iterator[str]:
 
 def tables_showing(url: str, text: str) -> list[str]:
     """Return redrive's PostgreSQL tables and views in which a role can find a text."""
-    with psycopg.connect(url) as db:
+    with psycopg.connect(url, autocommit=True) as db:
         tables = db.execute("SELECT table_name FROM information_schema.tables WHERE table_schema = 'redrive_cleanup'")
         query = "SELECT 1 FROM redrive_cleanup.{} AS t WHERE strpos(CAST(t AS text), %s) > 0"
-        return [table for (table,) in tables if db.execute(query.format(table), [text]).rowcount]
+        showing = []
+        for (table,) in tables:
+            with suppress(psycopg.errors.InsufficientPrivilege):
+                showing += [table] if db.execute(query.format(table), [text]).rowcount else []
+        return showing
 
 
 def contents(swept: Swept) -> dict[str, Counter[str]]:

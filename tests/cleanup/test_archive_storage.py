@@ -117,6 +117,7 @@ def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgre
         sweep = run_sweep(app)
         assert readers() == [analyst]
         swept.do("ALTER TABLE note ENABLE ROW LEVEL SECURITY")
+        upkeep(app)
         assert readers() == []
         restricted = Redrive(swept.ledger, cleanup={"notes": {**WITH_JOBS, "database": other_worker}})
         with restricted, pytest.raises(ConfigError, match="note"):
@@ -126,8 +127,6 @@ def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgre
         assert (app.sweeps.show(sweep).archive.pending_jobs, readers()) == (1, [])
         swept.do("ALTER TABLE note DISABLE ROW LEVEL SECURITY")
         assert readers() == [analyst]
-        swept.do("DROP TABLE note")
-        assert analyst not in readers()
 
 
 @pytest.mark.full

@@ -15,7 +15,8 @@ from sqlalchemy.dialects.postgresql import array
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup import outbox
-from redrive.cleanup.archive_format import Layout, RecordKey, live_columns, lossless_text, use_exact_text
+from redrive.cleanup.archive_access import can_protect, prepare_batch
+from redrive.cleanup.archive_format import Layout, RecordKey, live_columns, lossless_text
 from redrive.cleanup.archive_originals import changeable_tables, revert_changes
 from redrive.cleanup.archive_store import (
     StoredBatch,
@@ -48,6 +49,7 @@ class _CopyPlan(NamedTuple):
     jobs: list[AfterDelete]
     changeable_tables: dict[str, Sequence[str]]
     inherited_tables: set[str]
+    can_protect: bool
 
 
 class Archiver:
@@ -69,7 +71,7 @@ class Archiver:
         if (_CopyPlan,) not in rows.built:
             rows.built[(_CopyPlan,)] = _plan_copies(db, rows.graph)
         self._plan: _CopyPlan = rows.built[(_CopyPlan,)]
-        use_exact_text(db)
+        prepare_batch(db, protect=self._plan.can_protect)
 
     def copies(self, node: Node) -> bool:
         """Return whether the archive or an ``after_delete`` job needs a copy of the rows deleted from a node's table.
@@ -248,10 +250,10 @@ def _plan_copies(db: Connection, graph: Graph) -> _CopyPlan:
     catalog = SchemaCatalog(db)
     jobs = resolve_jobs(catalog, graph)
     if graph.policy.archive_us is None:
-        return _CopyPlan(jobs, {}, set())
+        return _CopyPlan(jobs, {}, set(), can_protect(db))
     tables = {*(node.table for node in graph.deletion_order), *(link.table for link in graph.nullified)}
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
-    return _CopyPlan(jobs, changeable_tables(catalog, graph), inherited_tables)
+    return _CopyPlan(jobs, changeable_tables(catalog, graph), inherited_tables, can_protect(db))
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:

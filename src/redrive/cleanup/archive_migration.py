@@ -1,8 +1,11 @@
-"""Migrate the archives and outbox entries that 0.6.0 wrote.
+"""Migrate the archives and outbox entries that earlier releases wrote.
 
 0.6.0 stores each part as one JSON value. Triggers split that value into rows, inside the database: when a 0.6.0 worker
 inserts a part, and when this module gives an existing part its ID. They also move the batch's due time to a column that
 0.6.0 does not read, so that its workers never erase a migrated batch.
+
+0.7.0 stores the column names in each row. On SQLite, this module replaces them with tags, one part at a time. On
+PostgreSQL, the installation does so.
 """
 
 from __future__ import annotations
@@ -10,13 +13,16 @@ from __future__ import annotations
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive_store import check_migrated, new_part_id, unmigrated_batch
+from redrive.cleanup.archive_format import Layout
+from redrive.cleanup.archive_keys import column_tags
+from redrive.cleanup.archive_store import check_migrated, new_part_id, stores_tags, unmigrated_batch
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW, NO_INLINE_JOBS, OUTBOX, OUTBOX_PAYLOAD
+from redrive.cleanup.tables import dialect_of, statement
 from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
 
 
 def migrate_next(target: SweptDatabase) -> bool:
-    """Migrate one batch and one outbox entry in a transaction, and return whether there was either.
+    """Migrate one batch, one part and one outbox entry in a transaction, and return whether there was any.
 
     Raises :class:`ConfigError` if the tables have not been upgraded.
     """
@@ -25,13 +31,18 @@ def migrate_next(target: SweptDatabase) -> bool:
             return check_migrated(db)
         archive = db.scalar(unmigrated_batch())
         entry = db.scalar(sa.select(OUTBOX.c.id).where(OUTBOX.c.handler > "").order_by(OUTBOX.c.handler).limit(1))
-    if archive is None and entry is None:
+        can_tag = dialect_of(db) == "sqlite" and stores_tags(db)
+        part = db.execute(statement("untagged_part", "sqlite")).first() if can_tag else None
+    if archive is None and entry is None and part is None:
         return False
     with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
         if archive is not None:
             _migrate_batch(db, archive)
         if entry is not None:
             _migrate_entry(db, entry)
+        if part is not None:
+            tags = column_tags(Layout.loads(part.layout).columns)
+            db.execute(sa.update(ARCHIVE_ROW).where(ARCHIVE_ROW.c.part == part.id).values(columns=tags))
     return True
 
 

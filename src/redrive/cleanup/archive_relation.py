@@ -11,7 +11,7 @@ from sqlalchemy import ColumnElement, Connection
 
 from redrive.cleanup.archive_format import ROW_NUMBER, Layout, LiveColumn, live_columns, query_catalog
 from redrive.cleanup.archive_keys import ANY_KEY, cell_position, cell_text, index_name, search_key, stored_key
-from redrive.cleanup.archive_store import StoredPart, check_migrated, has_visible_rows
+from redrive.cleanup.archive_store import StoredPart, check_migrated, has_visible_rows, stores_tags
 from redrive.cleanup.archive_tables import ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.columns import columns_equal, quote_table, read
 from redrive.cleanup.tables import compose, dialect_of
@@ -59,6 +59,8 @@ class ArchivedTable:
     view_columns: Collection[str]
     is_readable: bool
     """Whether the role is known to see all the rows."""
+    has_tags: bool = False
+    """Whether ``ARCHIVE_ROW`` has column tags, by which it is then indexed."""
 
     @classmethod
     def read(cls, db: Connection, table: str, former_names: Iterable[str] = ()) -> Self | None:
@@ -79,6 +81,7 @@ class ArchivedTable:
             layouts=[layout for part in parts if (layout := Layout.loads(part.layout)).deleted],
             view_columns=set(live_columns(db, ARCHIVE_ROW.name)),
             is_readable=is_readable and all(part.is_visible for part in parts),
+            has_tags=dialect_of(db) == "sqlite" and stores_tags(db),
         )
 
     def any_row(
@@ -132,7 +135,9 @@ class ArchivedTable:
     def key(self, columns: Collection[str]) -> ColumnElement[Any]:
         """Return the search key of ``ARCHIVE_ROW``. A security barrier admits conditions only on the view's columns."""
         name = index_name(columns)
-        return sa.literal_column(name) if name in self.view_columns else stored_key(self.dialect, columns)
+        if name in self.view_columns:
+            return sa.literal_column(name)
+        return stored_key(self.dialect, columns, by_tag=self.has_tags)
 
     def has_hidden_rows(self) -> _Test:
         """Test whether the table has archived rows that the role may not read."""

@@ -15,6 +15,7 @@ from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.dialects.postgresql import OID, array
 
 from redrive.cleanup.archive_format import Layout, Part, RecordKey, live_columns
+from redrive.cleanup.archive_keys import column_tags
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.archive_values import Row, dump_row, load_row
 from redrive.cleanup.columns import TEXT, expression, quote_table
@@ -125,6 +126,11 @@ def check_migrated(db: Connection) -> bool:
     return bool(columns)
 
 
+def stores_tags(db: Connection) -> bool:
+    """Return whether the archive has been upgraded from 0.7.0, which stored the column names in each row."""
+    return bool(db.scalar(statement("stores_tags", dialect_of(db))))
+
+
 def unmigrated_batch() -> sa.Select[Any]:
     """Select the ID of a batch that has the format of 0.6.0."""
     query = sa.select(ARCHIVE_PART.c.archive).where(ARCHIVE_PART.c.id.is_(None))
@@ -217,7 +223,10 @@ def new_part_id() -> int:
 def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Row]) -> list[RecordKey]:
     """Store a new part on SQLite, unless it is empty, and return each row's record."""
     layout, records = part.layout, []
-    columns = db.scalar(statement("cell_positions", "sqlite"), {"names": json.dumps(layout.columns)})
+    if stores_tags(db):
+        columns = column_tags(layout.columns)
+    else:
+        columns = db.scalar(statement("cell_positions", "sqlite"), {"names": json.dumps(layout.columns)})
 
     def encode() -> Iterator[tuple[dict[str, Any], int]]:
         for number, row in enumerate(rows, 1):
@@ -250,7 +259,8 @@ def insert_ctes(layout: Layout, copied: sa.CTE) -> Iterator[sa.CTE]:
     source = sa.select(sa.func.to_regclass(quote_table(layout.table))).scalar_subquery()
     part = {**_part_values(layout), "source": source}
     row = {**_row_values(layout), "source": source, "columns": array(layout.columns)}
-    row |= {"number": sa.func.row_number().over(), "cells": copied.c.cells}
+    # Outside this subquery, the columns are a constant, whose tags PostgreSQL computes once.
+    row |= sa.select(sa.func.row_number().over().label("number"), copied.c.cells).subquery().c.items()
     yield sa.insert(ARCHIVE_ROW).from_select(list(row), sa.select(*row.values())).cte()
     unless_empty = sa.select(*part.values()).where(sa.exists().select_from(copied))
     yield sa.insert(ARCHIVE_PART).from_select(list(part), unless_empty).cte()

@@ -58,7 +58,10 @@ ARCHIVE_PART: Final = Table(
     Index("redrive_archive_part_id", "id", unique=True),
     Index("redrive_archive_part_source", "source", "table_name"),
 )
-"""Describes the rows that one statement of a batch deleted or reset. It is deleted with the last of them."""
+"""Describes the rows that one statement of a batch deleted or reset. It is deleted with the last of them.
+
+On PostgreSQL this is a view. Like the other two, it computes ``source``, because a stored OID would not survive a dump.
+"""
 
 ARCHIVE_ROW: Final = Table(
     "redrive_archive_row",
@@ -67,7 +70,7 @@ ARCHIVE_ROW: Final = Table(
     Column("number", Integer, primary_key=True),
     Column("source", _SOURCE),
     Column("deleted_from", Text),  # NULL if only a reference was reset
-    Column("columns", _LIST, nullable=False),
+    Column("columns", _LIST, nullable=False),  # the part's column names on PostgreSQL, and their tags on SQLite
     Column("cells", _LIST, nullable=False),
     implicit_returning=False,
 )
@@ -106,6 +109,9 @@ OUTBOX_PAYLOAD: Final = Table(
     Column("payloads", JSON, nullable=False),  # by the job's idempotency key
 )
 """The jobs of an outbox entry. On PostgreSQL this is a view, like ``ARCHIVE_ROW``."""
+
+ARCHIVE_SOURCE: Final = Table("redrive_archive_source", MetaData())
+"""The tables whose readers the archive follows, on PostgreSQL. See :mod:`redrive.cleanup.archive_access`."""
 
 
 def tables_for(policy: RetentionPolicy) -> list[Table]:

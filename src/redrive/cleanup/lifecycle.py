@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup import backups, installation
+from redrive.cleanup.archive_access import protect_archive
 from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.installation import SchemaChange
 from redrive.cleanup.policy import RetentionPolicy
@@ -74,6 +75,7 @@ class Lifecycle:
             _log_effects(changes[target], messages[target])
         _warn_if_unmatched(forget, changes.values())
         for target in changes:
+            protect_archive(target)
             while migrate_next(target):
                 pass
         return sorted(policy.name for policies in self._databases.values() for policy in policies)

@@ -12,6 +12,7 @@ from typing import Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archive_access import protect_archive
 from redrive.cleanup.archive_migration import migrate_next
 from redrive.cleanup.archive_tables import are_installed, tables_for
 from redrive.cleanup.erasure import Eraser
@@ -60,12 +61,15 @@ class SweepMaintenance:
         return did_work
 
     def _is_needed(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
-        """Return whether the archive table is installed. Warn of ``after_delete`` jobs that have no handler."""
+        """Protect the archive, and return whether it is installed. Warn of jobs that have no handler."""
         for job in policy.after_delete:
             if job.handler not in self._queue.handlers():
                 self._warn(policy, f"this worker has no handler {job.handler}")
         with target.read_transaction() as db:
-            return are_installed(db)
+            is_installed = are_installed(db)
+        if is_installed:
+            protect_archive(target)
+        return is_installed
 
     def _step(
         self, eraser_for: Callable[[SweptDatabase], Eraser], target: SweptDatabase, policy: RetentionPolicy

@@ -1,13 +1,29 @@
--- Expressions and queries over archived rows. A row has its values in `cells`, and their names in `columns`.
+-- Expressions and queries over archived rows. A row has its values in `cells`: see archive_keys.py for their order.
 
--- name: cell_position (postgres)
+-- name: named_position (postgres)
 array_position(columns, {name})
 
--- name: cell_position (sqlite)
+-- name: named_position (sqlite)
 json_extract(columns, '$.' || hex({name}))
 
+-- name: tagged_position (postgres)
+(nullif(strpos(tags, {tag}), 0) + 4) / 6
+
+-- name: tagged_position (sqlite)
+iif(columns GLOB '#*', (nullif(instr(columns, {tag}), 0) - 2) / 6, json_extract(columns, '$.' || hex({name})))
+
+-- name: stores_tags (postgres)
+SELECT to_regclass('redrive_archive_source') IS NOT NULL
+
+-- name: stores_tags (sqlite)
+SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'redrive_archive_row_untagged')
+
+-- name: untagged_part (sqlite)
+SELECT id, layout FROM redrive_archive_part
+WHERE id = (SELECT part FROM redrive_archive_row INDEXED BY redrive_archive_row_untagged WHERE columns NOT GLOB '#*')
+
 -- name: cell_positions (sqlite)
--- The value of `columns` for a JSON array of names. They are in hexadecimal, because a JSON path cannot quote every name.
+-- The value of `columns` in 0.7.0, for a JSON array of names. They are in hexadecimal, as a JSON path cannot quote all.
 SELECT json_group_object(hex(value), key) FROM json_each(:names)
 
 -- name: cell_text (postgres)
