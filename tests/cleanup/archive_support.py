@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 import threading
 from collections import Counter
@@ -81,3 +82,11 @@ def contents(swept: Swept) -> dict[str, Counter[str]]:
         tables = [name for name in sa.inspect(db).get_table_names() if not name.startswith("redrive_")]
         query = 'SELECT * FROM "{}"' if db.dialect.name == "sqlite" else 'SELECT CAST(t AS text) FROM "{}" t'
         return {table: Counter(map(repr, db.exec_driver_sql(query.format(table)))) for table in tables}
+
+
+def stored_rows(swept: Swept) -> list[str]:
+    """Return the text of each archived row, with SQLite's hexadecimal column names decoded."""
+    with swept.engine.begin() as db:
+        table = "redrive_archive_row" if db.dialect.name == "sqlite" else "redrive_archive_row_data"
+        rows = map(repr, db.exec_driver_sql(f"SELECT * FROM {table}"))
+        return [re.sub(r'"((?:[0-9A-F]{2})+)":', lambda name: bytes.fromhex(name[1]).decode(), row) for row in rows]

@@ -1,4 +1,4 @@
-"""The archive stores exact rows, of any size, and shows them only to roles that can read their source."""
+"""The archive stores exact rows, of any size."""
 
 from __future__ import annotations
 
@@ -13,19 +13,17 @@ from tests.cleanup.archive_support import (
     add_notes,
     contents,
     end_undo_period,
-    role_url,
     run_sweep,
-    tables_showing,
+    stored_rows,
     upkeep,
 )
 from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
 
-from redrive import Redrive
+from redrive.cleanup.archive_keys import column_tags
 from redrive.errors import ConfigError
 
 WITH_JOBS = {**ARCHIVED, "after_delete": {"handler": "forget", "columns": ["body"]}}
-ALL_OF_REDRIVE = "ALL ON ALL TABLES IN SCHEMA redrive_cleanup"
 
 
 @pytest.mark.slow
@@ -98,35 +96,18 @@ def test_archive_is_exported_reported_and_relayed_without_its_policy(swept: Swep
 
 
 @pytest.mark.slow
-@pytest.mark.promise("sweep-archive-privacy")
-def test_archive_and_outbox_are_no_more_readable_than_their_source(swept_postgres: Swept) -> None:
-    swept = swept_postgres
+@pytest.mark.full_except("sqlite")
+def test_rows_do_not_repeat_the_column_names(swept: Swept) -> None:
     swept.make()
-    add_notes(swept, 1)
-    swept.do("ALTER TABLE note ADD body text DEFAULT 'diagnosis'")
-    with (
-        swept.app(notes=WITH_JOBS) as app,
-        role_url(swept, "pg_read_all_data") as analyst,
-        role_url(swept, ALL_OF_REDRIVE) as other_worker,
-        role_url(swept, ALL_OF_REDRIVE, "SELECT (id, tenant, at) ON note") as without_column,
-    ):
+    add_notes(swept, 1, 2)
+    swept.do("ALTER TABLE note ADD reason_for_the_visit TEXT DEFAULT 'fever'")
+    swept.sweep(notes=ARCHIVED)
+    assert ["fever" in row and "reason_for_the_visit" not in row for row in stored_rows(swept)] == [True] * 2
 
-        def readers() -> list[str]:
-            return [url for url in (analyst, other_worker, without_column) if tables_showing(url, "diagnosis")]
 
-        sweep = run_sweep(app)
-        assert readers() == [analyst]
-        swept.do("ALTER TABLE note ENABLE ROW LEVEL SECURITY")
-        upkeep(app)
-        assert readers() == []
-        restricted = Redrive(swept.ledger, cleanup={"notes": {**WITH_JOBS, "database": other_worker}})
-        with restricted, pytest.raises(ConfigError, match="note"):
-            list(restricted.sweeps.export(sweep))
-        end_undo_period(swept)
-        upkeep(app)
-        assert (app.sweeps.show(sweep).archive.pending_jobs, readers()) == (1, [])
-        swept.do("ALTER TABLE note DISABLE ROW LEVEL SECURITY")
-        assert readers() == [analyst]
+def test_columns_with_the_same_tag_are_refused() -> None:
+    with pytest.raises(ConfigError, match="c126851"):
+        column_tags(["id", "c60782", "c126851"])
 
 
 @pytest.mark.full

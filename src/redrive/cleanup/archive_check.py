@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive import resolve_jobs, row_key_of
+from redrive.cleanup.archive_access import find_access_problems
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.check import PolicyFinding, run_if_permitted
 from redrive.cleanup.graph import Graph
@@ -33,6 +34,7 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     except ConfigError as exc:
         return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
     problems = find_missing_privileges(db, _required_privileges(graph, jobs))
+    problems += find_access_problems(db, graph)
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
     return [PolicyFinding(policy.name, *problem) for problem in problems]

@@ -10,6 +10,7 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy import Connection, Table
 
+from redrive.cleanup.archive_access import access_fragments, source_tables
 from redrive.cleanup.archive_format import FORMAT_MARKER, Layout
 from redrive.cleanup.archive_keys import cell_text, index_name, indexed_columns, quote_text, stored_key
 from redrive.cleanup.archive_store import stores_tags
@@ -22,7 +23,6 @@ from redrive.cleanup.archive_tables import (
     OUTBOX,
     OUTBOX_PAYLOAD,
 )
-from redrive.cleanup.columns import quote_table
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.references import SchemaCatalog
@@ -39,18 +39,6 @@ _FUNCTIONS: Final = (
     "redrive_store_archive",
 )
 """The functions on PostgreSQL. Each is created by the template of the same name."""
-_FRAGMENTS: Final = (
-    "application_tables",
-    "select_policies",
-    "source_scope",
-    "source_table",
-    "storage_readers",
-    "can_read_source",
-    "reads_sources",
-    "unrestricted_roles",
-    "visible_share",
-)
-"""The templates that others include on PostgreSQL. Each may include the earlier ones."""
 OBJECT_NAMES: Final = (*OPTIONAL.tables, *(f"{view.name}_data" for view in _VIEWS), ARCHIVE_SOURCE.name, *_FUNCTIONS)
 
 
@@ -111,11 +99,10 @@ class ArchiveDdl:
     def drop(self) -> Iterator[str]:
         """Yield the statements that drop everything that is installed."""
         ddl = self._ddl
+        tables = list(filter(ddl.exists, (*_VIEWS, OUTBOX, ARCHIVE)))
         views = [view for view in self._views if sa.inspect(self._db).has_table(f"{view.name}_data")]
-        for table in filter(ddl.exists, (*_VIEWS, OUTBOX, ARCHIVE, ARCHIVE_SOURCE)):
-            if table in views:
-                yield compose("drop_view", view=ddl.name(table))
-        for table in filter(ddl.exists, (*_VIEWS, OUTBOX, ARCHIVE, ARCHIVE_SOURCE)):
+        yield from (compose("drop_view", view=ddl.name(view)) for view in views if view in tables)
+        for table in [*tables, ARCHIVE_SOURCE] if self._views and self._is_current else tables:
             yield compose("drop_table", table=self._storage(table) if table in views else ddl.name(table))
         for function in filter(None, map(ddl.installed_function, _FUNCTIONS)):
             yield compose("drop_named_function", function=function.name)
@@ -124,7 +111,7 @@ class ArchiveDdl:
         """Yield the statements that create the missing and outdated functions."""
         for name in _FUNCTIONS:
             sql, installed = self._render(name), self._ddl.installed_function(name)
-            if installed is None or installed.body != sql.split("$$")[1]:
+            if installed is None or not self._is_current or installed.body != sql.split("$$")[1]:
                 yield sql
 
     def _create_storage(self) -> Iterator[str]:
@@ -155,7 +142,8 @@ class ArchiveDdl:
                 yield self._copy_grants(ddl.name(OUTBOX), OUTBOX_PAYLOAD)
         if not self._has_rows:
             yield self._render("grant_reference_search")
-        relations = [*map(ddl.name, (*_VIEWS, ARCHIVE_SOURCE)), *map(self._storage, _VIEWS)]
+        yield self._render("grant_functions")
+        relations = [*map(ddl.name, _VIEWS), *map(self._storage, _VIEWS), f"{ddl.schema}.{ARCHIVE_SOURCE.name}"]
         functions = [f"{ddl.schema}.{name}" for name in _FUNCTIONS]
         yield self._render("copy_owner", relations=self._literals(relations), functions=self._literals(functions))
 
@@ -168,9 +156,7 @@ class ArchiveDdl:
 
     def _protect_sources(self, graphs: Collection[Graph]) -> Iterator[str]:
         """Yield the statements that record the policies' tables as sources, and make the archive follow them."""
-        tables = {
-            quote_table(graph.qualified_names.get(table, table)) for graph in graphs for table in copied_tables(graph)
-        }
+        tables = {table for graph in graphs for table in source_tables(graph)}
         if self._is_current:
             tables -= set(self._db.scalars(statement("registered_sources"), {"tables": sorted(tables)}))
         if tables:
@@ -218,9 +204,7 @@ class ArchiveDdl:
         values["marker"] = FORMAT_MARKER
         # The separate schema is always included, so that the tables can be moved there.
         values["path"] = ", ".join(dict.fromkeys([ddl.schema, ddl.separate_schema, "pg_temp"]))
-        for fragment in _FRAGMENTS if self._views else ():
-            values[fragment] = ddl.render_template(fragment, **values)
-        return values
+        return values | access_fragments(ddl) if self._views else values
 
     def _render(self, template: str, /, **values: str) -> str:
         return self._ddl.render_template(template, **self._placeholders, **values)
@@ -233,14 +217,6 @@ class ArchiveDdl:
 
     def _literals(self, texts: Iterable[str]) -> str:
         return ", ".join(quote_text(self._dialect, text) for text in texts)
-
-
-def copied_tables(graph: Graph) -> set[str]:
-    """Return the tables whose values a policy copies to the archive or the outbox."""
-    policy = graph.policy
-    if policy.archive_us is None:
-        return {job.table or policy.table for job in policy.after_delete}
-    return {*(node.table for node in graph.nodes), *(link.table for link in graph.nullified)}
 
 
 def _key_columns(keys: Mapping[str, str | None]) -> str:

@@ -245,10 +245,13 @@ END $$
 CREATE OR REPLACE FUNCTION <schema>.redrive_store_archive() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = <path> AS $$
 DECLARE
-    is_payload boolean := TG_TABLE_NAME = 'redrive_outbox_payload';
+    is_payload boolean := TG_RELID = CAST('redrive_outbox_payload' AS regclass);
     origin uuid;
     is_new_source boolean;
 BEGIN
+    IF NOT is_payload AND TG_RELID <> CAST('redrive_archive_part' AS regclass) THEN
+        RAISE insufficient_privilege;  -- any role can attach the function to a view of its own
+    END IF;
     SELECT key INTO origin FROM jsonb_each_text(redrive_archive_sources()) WHERE CAST(value AS oid) = NEW.source;
     IF is_payload AND NEW.source IS NULL THEN  -- the jobs of an archive whose table was dropped
         SELECT source.id INTO origin
@@ -257,6 +260,9 @@ BEGIN
         JOIN redrive_archive_source AS source ON source.id = part.source_id
         WHERE entry.id = NEW.entry AND redrive_archive_sources() ->> CAST(source.id AS text) IS NULL
         ORDER BY has_row_security DESC LIMIT 1;
+    END IF;
+    IF origin IS NULL AND NEW.source IS NULL THEN
+        SELECT id INTO origin FROM redrive_archive_source WHERE table_name IS NULL;
     END IF;
     is_new_source := origin IS NULL;
     IF is_new_source THEN
@@ -285,5 +291,31 @@ BEGIN
     RETURN NEW;
 END $$
 
+-- name: grant_functions (postgres)
+-- Every user of the views needs these, whatever the default privileges are.
+GRANT EXECUTE ON FUNCTION <schema>.redrive_archive_sources, <schema>.redrive_column_tags,
+<schema>.redrive_dumpable_sources, <schema>.redrive_protect_archive TO PUBLIC
+
 -- name: protect_archive (postgres)
 SELECT <schema>.redrive_protect_archive()
+
+-- name: secured_sources (postgres)
+-- The `tables` that have row security, each with whether it is a source, and the login roles that are granted the
+-- archive's tables but see only some of its rows.
+SELECT CAST(CAST(class.oid AS regclass) AS text) AS name,
+    class.oid IN (SELECT CAST(value AS oid) FROM jsonb_each_text(redrive_archive_sources())) AS is_registered,
+    ARRAY(
+        SELECT quote_ident(rolname)
+        FROM (SELECT oid AS reader, rolname FROM pg_roles WHERE rolcanlogin AND NOT (rolsuper OR rolbypassrls)) AS roles,
+            pg_class AS storage
+        WHERE storage.oid = to_regclass('redrive_archive_row_data') AND has_table_privilege(reader, storage.oid, 'SELECT')
+            AND NOT pg_has_role(reader, storage.relowner, 'USAGE')
+            AND (class.relforcerowsecurity OR NOT pg_has_role(reader, class.relowner, 'USAGE'))
+            AND <visible_share> = 'some'
+        ORDER BY rolname) AS partial_readers
+FROM unnest(CAST(:tables AS text[])) AS name JOIN pg_class AS class ON class.oid = to_regclass(name)
+WHERE relrowsecurity ORDER BY 1
+
+-- name: dropped_secured_sources (postgres)
+SELECT DISTINCT coalesce(schema_name || '.' || table_name, 'an unknown table') FROM redrive_archive_source
+WHERE has_row_security AND redrive_archive_sources() ->> CAST(id AS text) IS NULL ORDER BY 1

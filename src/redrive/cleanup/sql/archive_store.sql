@@ -13,7 +13,7 @@ json_extract(columns, '$.' || hex({name}))
 iif(columns GLOB '#*', (nullif(instr(columns, {tag}), 0) - 2) / 6, json_extract(columns, '$.' || hex({name})))
 
 -- name: stores_tags (postgres)
-SELECT to_regclass('redrive_archive_source') IS NOT NULL
+SELECT relkind = 'v' FROM pg_class WHERE oid = to_regclass('redrive_archive_part')
 
 -- name: stores_tags (sqlite)
 SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'redrive_archive_row_untagged')
