@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
-from collections.abc import Callable
 from contextlib import closing, nullcontext
+from datetime import UTC, datetime
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 from tests.cleanup.archive_support import (
@@ -22,9 +19,7 @@ from tests.cleanup.archive_support import (
     tables_showing,
     upkeep,
 )
-from tests.compatibility.record import commits, extract
-from tests.support.cli_rig import environment
-from tests.support.services.needs import required
+from tests.cleanup.released_worker import FIRST, SECOND, Released
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
@@ -34,48 +29,30 @@ from redrive.cleanup.target import SweptDatabase
 from redrive.errors import ConfigError
 
 pytestmark = pytest.mark.full
-FIRST, SECOND = "notes:2026-08-01T00:00Z", "notes:2026-08-02T00:00Z"
-PROGRAM = """
-import datetime, json, sys, redrive
-
-def install():
-    app.init()
-    app.sweeps.install()
-
-def sweep(day):
-    app.sweeps.run("notes", datetime.datetime(2026, 8, day, tzinfo=datetime.UTC))
-    app.run(burst=True)
-
-def fails(call):
-    try:
-        call()
-    except (TypeError, redrive.errors.Conflict):
-        return True
-
-with redrive.Redrive(sys.argv[1], cleanup={"notes": json.loads(sys.argv[2])}) as app:
-    exec(sys.argv[3])
-"""
-Released = Callable[..., str]
 
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Released:
-    """Runs statements with the source of 0.6.0, and returns their output."""
-    folder = tmp_path_factory.mktemp("release")
-    extract(commits()["0.6.0"], folder)
-
-    def run(swept: Swept, statements: str, policy: dict[str, Any] = ARCHIVED) -> str:
-        command = [sys.executable, "-c", PROGRAM, swept.ledger, json.dumps({"database": swept.url, **policy})]
-        env = environment(PYTHONPATH=str(folder / "src"))
-        return subprocess.check_output([*command, statements], env=env, text=True, timeout=300)
-
-    return run
+    return Released("0.6.0", tmp_path_factory.mktemp("release"))
 
 
 def worker_url(swept: Swept) -> Any:
     if swept.engine.name == "sqlite":
         return nullcontext(swept.url)
     return role_url(swept, "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup")
+
+
+def sweep_beside_older_worker(swept: Swept, released: Released, policy: dict[str, Any]) -> None:
+    """Run the second sweep with 0.6.0. On PostgreSQL it refuses the views, and this release takes over."""
+    if swept.engine.name == "sqlite":
+        released(swept, "sweep(2)", policy)
+        return
+    notes = swept.notes()
+    released(swept, "assert fails(lambda: sweep(2))", policy)
+    assert swept.notes() == notes
+    with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
+        app.sweeps.run("notes", datetime(2026, 8, 2, tzinfo=UTC))
+        app.run(burst=True)
 
 
 def test_interrupted_migration_resumes_and_keeps_every_value(swept: Swept, released: Released) -> None:
@@ -112,7 +89,7 @@ def test_interrupted_migration_resumes_and_keeps_every_value(swept: Swept, relea
     assert contents(swept) == before
 
 
-def test_older_worker_keeps_archiving_but_cannot_empty_a_migrated_archive(swept: Swept, released: Released) -> None:
+def test_older_worker_cannot_empty_a_migrated_archive(swept: Swept, released: Released) -> None:
     swept.make()
     add_notes(swept, 1)
     released(swept, "install(); sweep(1)")
@@ -125,9 +102,10 @@ def test_older_worker_keeps_archiving_but_cannot_empty_a_migrated_archive(swept:
             f"app.sweeps.restore({FIRST!r}, reason='r')",
             "app.sweeps.uninstall()",
         )
-        released(swept, "sweep(2);" + ";".join(f"assert fails(lambda: {call})" for call in calls), policy)
+        released(swept, "app.run(burst=True);" + ";".join(f"assert fails(lambda: {call})" for call in calls), policy)
+        sweep_beside_older_worker(swept, released, policy)
         with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
-            assert [row["record"] for sweep in (FIRST, SECOND) for row in app.sweeps.export(sweep)] == ["1", "2"]
+            assert [row["record"] for row in app.sweeps.export(SECOND)] == ["2"]
             add_notes(swept, 3)
             sweeps = FIRST, SECOND, run_sweep(app)
             assert [app.sweeps.show(sweep).archive.erased for sweep in sweeps] == [1, 0, 0]
@@ -144,11 +122,11 @@ def test_pending_jobs_are_migrated_and_run_once(swept: Swept, released: Released
     released(swept, "install(); sweep(1)", policy)
     with worker_url(swept) as url, swept.app(notes=policy):
         if swept.engine.name == "postgresql":
-            with role_url(swept, "pg_read_all_data") as analyst:
+            with role_url(swept, "SELECT ON redrive_outbox, redrive_outbox_payload") as analyst:
                 assert tables_showing(analyst, "diagnosis") == []
         add_notes(swept, 2)
         policy["database"], notes = url, []
-        released(swept, "sweep(2)", policy)
+        sweep_beside_older_worker(swept, released, policy)
         with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
             app.handler("forget")(lambda context, payload: notes.append(payload["id"]))
             app.run(burst=True)
@@ -168,25 +146,3 @@ def test_value_above_the_limit_of_jsonb_is_migrated(swept: Swept, released: Rele
         assert app.sweeps.restore(FIRST, reason="mistake").restored == 950
     with swept.engine.begin() as db:
         assert db.exec_driver_sql(f"SELECT count(*) FROM note WHERE body = {body}").scalar_one() == 950
-
-
-def test_upgrade_is_refused_while_it_would_break_a_backup_role(swept_postgres: Swept, released: Released) -> None:
-    swept = swept_postgres
-    swept.make()
-    add_notes(swept, 1)
-    released(swept, "install(); sweep(1)")
-    with (
-        Redrive(swept.ledger, cleanup={"notes": {**ARCHIVED, "database": swept.url}}) as app,
-        role_url(swept, "pg_read_all_data") as backup_url,
-    ):
-        app.init()
-        grant = f"ALTER ROLE {urlsplit(backup_url).username} BYPASSRLS"
-        with pytest.raises(ConfigError) as refusal:
-            app.sweeps.install()
-        assert grant in refusal.value.hint
-        assert grant in app.sweeps.install_sql()
-        swept.do(grant)
-        app.sweeps.install()
-        assert "redrive_archive_row_data" in subprocess.check_output(
-            [required("PostgreSQL") / "pg_dump", backup_url], text=True
-        )

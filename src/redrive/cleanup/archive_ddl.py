@@ -73,10 +73,6 @@ class ArchiveDdl:
             yield from self._script("create_conversion_triggers")
             yield from self._script("create_part_indexes")
 
-    def backup_roles(self) -> list[str]:
-        """Return no roles."""
-        return []
-
     def create_indexes(self, graphs: Collection[Graph]) -> Iterator[str]:
         """Yield the statements that create the missing indexes, and that protect the rows of the policies' tables."""
         ddl, dialect = self._ddl, self._dialect

@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import FromClause
 
 from redrive.cleanup.archive_relation import ArchivedTable
-from redrive.cleanup.archive_tables import ARCHIVE_PART, ARCHIVE_ROW
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.columns import correlated_expression
 from redrive.cleanup.graph import Graph, Node, TableLink
 from redrive.cleanup.joins import Test
@@ -29,7 +29,7 @@ def with_archived_references(catalog: SchemaCatalog, graph: Graph) -> Graph:
     tables = {link.table for node in graph.nodes for link in blocking_links(graph, node)}
     if not tables:
         return graph
-    if not catalog.has_table(ARCHIVE_PART.name):
+    if not catalog.has_table(ARCHIVE.name):
         return replace(graph, assumes_no_archive=True)
     if not _can_search_archives(catalog, tables):
         return graph

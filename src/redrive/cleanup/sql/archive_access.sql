@@ -189,7 +189,8 @@ BEGIN
     END IF;
 
     FOR storage IN
-        SELECT oid, CAST(oid AS regclass) AS name, relowner, relacl, relrowsecurity, attname AS first_column
+        SELECT oid, CAST(oid AS regclass) AS name, relowner, relacl, relrowsecurity, attname AS first_column,
+            CASE WHEN relname = 'redrive_archive_row_data' THEN 'cells' ELSE 'payloads' END AS contents
         FROM pg_class JOIN pg_attribute ON attrelid = oid AND attnum = 1
         WHERE oid IN (CAST('redrive_archive_row_data' AS regclass), CAST('redrive_outbox_payload_data' AS regclass))
         ORDER BY relname
@@ -203,7 +204,7 @@ BEGIN
             EXECUTE format('REVOKE SELECT ON %s FROM %s CASCADE', storage.name, role.name);
             EXECUTE format('GRANT SELECT (%I) ON %s TO %s', storage.first_column, storage.name, role.name);
             -- The owner cannot revoke another role's grant.
-            is_exposed := is_exposed OR has_table_privilege(role.reader, storage.oid, 'SELECT');
+            is_exposed := is_exposed OR has_column_privilege(role.reader, storage.oid, storage.contents, 'SELECT');
         END LOOP;
 
         -- Whether a suspended role could read a dropped source is unknown.

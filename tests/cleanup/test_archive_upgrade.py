@@ -1,0 +1,195 @@
+"""The archives of 0.7.0 are upgraded whole, and its workers and the current ones share them before and afterwards."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.archive_support import (
+    ARCHIVED,
+    add_lines,
+    add_notes,
+    contents,
+    end_undo_period,
+    run_sweep,
+    stored_rows,
+    tables_showing,
+    upkeep,
+)
+from tests.cleanup.released_worker import FIRST, SECOND, Released
+from tests.support.managed_database import ManagedDatabase
+from tests.support.swept_support import POLICY, Swept
+
+from redrive import Redrive
+
+pytestmark = pytest.mark.slow
+WITH_JOBS = {**ARCHIVED, "after_delete": {"handler": "forget", "columns": ["body"]}}
+UPLOADS = {**POLICY, "table": "upload", "holds": False}
+READ_REDRIVE = (
+    "GRANT USAGE ON SCHEMA redrive_cleanup TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA redrive_cleanup TO {role}"
+)
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory: pytest.TempPathFactory) -> Released:
+    return Released("0.7.0", tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def swept(request: pytest.FixtureRequest, tmp_path: Path) -> Any:
+    """Notes 1 and 2, each with a line and an upload, and the unused upload 3."""
+    is_postgres = request.param == "postgres"
+    swept = request.getfixturevalue("swept_managed") if is_postgres else Swept.at(f"sqlite:///{tmp_path}/db", tmp_path)
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    swept.do(
+        f"CREATE TABLE upload (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time})",
+        "INSERT INTO upload SELECT * FROM note",
+        "DELETE FROM note WHERE id = 3",
+        "ALTER TABLE note ADD body TEXT DEFAULT 'diagnosis'",
+        """ALTER TABLE note ADD "upload's é" INTEGER REFERENCES upload""",
+        """UPDATE note SET "upload's é" = id""",
+    )
+    add_lines(swept, 1, 2, columns=", price FLOAT DEFAULT 0.1")
+    yield swept
+    swept.engine.dispose()
+
+
+def current(swept: Swept, **policies: dict[str, Any]) -> Redrive:
+    """Return an application of this release that has not run ``sweep install``."""
+    app = Redrive(swept.ledger, cleanup={name: {"database": swept.url, **policy} for name, policy in policies.items()})
+    app.init()
+    return app
+
+
+def run_script(swept: Swept, script: str) -> None:
+    if swept.engine.name == "sqlite":
+        with closing(sqlite3.connect(swept.engine.url.database)) as db:
+            db.executescript(f"BEGIN; {script} COMMIT;")
+        return
+    with swept.engine.begin() as db:
+        db.exec_driver_sql("SET LOCAL search_path = ''")
+        db.exec_driver_sql(script, execution_options={"no_parameters": True})
+
+
+def worker_url(swept: Swept, request: pytest.FixtureRequest) -> str:
+    """Return the URL of a role with the grants that 0.7.0 required."""
+    if swept.engine.name == "sqlite":
+        return swept.url
+    managed = request.getfixturevalue("managed")
+    managed.add_role(
+        "worker",
+        "GRANT USAGE ON SCHEMA redrive_cleanup TO {role};"
+        " GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role};"
+        " REVOKE ALL ON redrive_cleanup.redrive_archive_row_data FROM {role};"
+        " REVOKE ALL ON redrive_cleanup.redrive_outbox_payload_data FROM {role}",
+    )
+    return str(managed.url("worker"))
+
+
+@pytest.mark.full_except("sqlite-command", "postgres-script")
+@pytest.mark.parametrize("way", ["command", "script"])
+def test_upgrade_keeps_every_value_and_reference(swept: Swept, released: Released, way: str) -> None:
+    before = contents(swept)
+    exported = json.loads(released(swept, f"install(); sweep(1); print(json.dumps([*app.sweeps.export({FIRST!r})]))"))
+    assert all("id" in row for row in stored_rows(swept))
+    with current(swept, notes=ARCHIVED) as app:
+        assert any("0.7.0" in finding.what for finding in app.sweeps.check())
+        if way == "script":
+            run_script(swept, app.sweeps.install_sql())
+            upkeep(app)
+        else:
+            app.sweeps.install()
+        assert ["id" in row for row in stored_rows(swept)] == [False] * 4
+        assert (list(app.sweeps.export(FIRST)), app.sweeps.install_sql()) == (exported, "")
+        swept.sweep(notes=ARCHIVED, uploads=UPLOADS)
+        assert swept.notes("upload") == [1, 2]
+        assert app.sweeps.restore(FIRST, reason="mistake").restored == 2
+        assert {**contents(swept), "upload": None} == {**before, "upload": None}
+        app.sweeps.uninstall(force=True)
+    with swept.engine.begin() as db:
+        assert [*sa.inspect(db).get_table_names(), *sa.inspect(db).get_view_names()] == [*sorted(before)]
+        assert "redrive_cleanup" not in sa.inspect(db).get_schema_names()
+
+
+@pytest.mark.full
+def test_current_worker_uses_the_archive_before_the_installation(swept: Swept, released: Released) -> None:
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
+    released(swept, "install(); sweep(1)", uploads=UPLOADS)
+    swept.do("DELETE FROM hold")
+    with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
+        sweep, _ = run_sweep(app), run_sweep(app, "uploads")
+        assert (swept.notes(), swept.notes("upload")) == ([], [1, 2])
+        swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
+        end_undo_period(swept)
+        upkeep(app)
+        assert [app.sweeps.show(name).archive.records for name in (FIRST, sweep)] == [0, 1]
+    assert released(swept, f"print(app.sweeps.restore({sweep!r}, reason='r').restored)") == "1\n"
+    with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
+        assert app.sweeps.uninstall()
+
+
+@pytest.mark.full
+def test_older_worker_obeys_holds_and_references_after_the_installation(
+    swept: Swept, released: Released, request: pytest.FixtureRequest
+) -> None:
+    """It cannot search for references, and so deletes no upload. On SQLite, it cannot erase or restore either."""
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
+    released(swept, "install(); sweep(1)", WITH_JOBS, uploads=UPLOADS)
+    url, is_postgres, payloads = worker_url(swept, request), swept.engine.name == "postgresql", []
+    policies = {"notes": {**WITH_JOBS, "database": url}, "uploads": {**UPLOADS, "database": url}}
+    with swept.app(notes=WITH_JOBS, uploads=UPLOADS):
+        swept.do("DELETE FROM hold")
+    released(swept, "sweep(2); fails(lambda: sweep(2, 'uploads'))", **policies)
+    assert (swept.notes(), swept.notes("upload")) == ([], [1, 2, 3])
+
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
+    end_undo_period(swept)
+    released(swept, "app.run(burst=True)", **policies)
+    with current(swept, **policies) as app:
+        assert app.sweeps.show(FIRST).archive.records == 1
+        assert app.sweeps.show(SECOND).archive.erased == 1 or not is_postgres
+        app.handler("forget")(lambda context, payload: payloads.append(payload))
+        end_undo_period(swept)
+        app.run(burst=True)
+        assert (payloads, app.sweeps.show(SECOND).archive.erased) == ([{"body": "diagnosis"}], 1)
+        if not is_postgres:
+            assert app.sweeps.restore(FIRST, reason="mistake").restored == 1
+    if is_postgres:
+        assert released(swept, f"print(app.sweeps.restore({FIRST!r}, reason='r').restored)", **policies) == "1\n"
+    assert (swept.notes(), swept.notes("line")) == ([1], [10])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("swept", ["postgres"], indirect=True)
+@pytest.mark.parametrize("source", ["plain", "secured", "dropped"])
+def test_upgrade_by_an_administrator_repairs_backups_and_exposes_nothing(
+    managed: ManagedDatabase, swept: Swept, released: Released, source: str
+) -> None:
+    jobs = {**POLICY, "holds": False, "table": "upload", "after_delete": {"handler": "forget"}}
+    released(swept, "install(); sweep(1); sweep(1, 'uploads')", uploads=jobs)
+    managed.add_role("outsider", READ_REDRIVE)
+    sequences = "GRANT SELECT ON ALL SEQUENCES IN SCHEMA redrive_cleanup TO {role}"
+    managed.add_role("backup", f"{READ_REDRIVE}; {sequences}; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {{role}}")
+    changes = {"secured": ["ALTER TABLE note ENABLE ROW LEVEL SECURITY"], "dropped": ["DROP TABLE note CASCADE"]}
+    swept.do(*changes.get(source, ()))
+    assert not managed.can_dump("backup")
+    with current(swept, uploads={**jobs, "database": managed.server.url(managed.name)}) as app:
+        app.sweeps.install()
+    assert managed.can_dump("backup") == (source != "secured")
+    dump = managed.client("pg_dump", "--data-only", "--enable-row-security", role="backup").stdout
+    assert dump.count("diagnosis") == (0 if source == "secured" else 2)
+    assert tables_showing(managed.url("outsider"), "diagnosis") == []
+    assert bool(tables_showing(managed.url("backup"), "diagnosis")) == (source != "secured")
+    with current(swept, uploads=jobs) as app:
+        payloads = []
+        app.handler("forget")(lambda context, payload: payloads.append(payload))
+        end_undo_period(swept)
+        app.run(burst=True)
+        assert payloads == [{"id": 3}]
+        assert app.sweeps.uninstall(force=True)
