@@ -113,7 +113,7 @@ def test_upgrade_keeps_every_value_and_reference(swept: Swept, released: Release
         assert {**contents(swept), "upload": None} == {**before, "upload": None}
         app.sweeps.uninstall(force=True)
     with swept.engine.begin() as db:
-        assert [*sa.inspect(db).get_table_names(), *sa.inspect(db).get_view_names()] == [*sorted(before)]
+        assert {*sa.inspect(db).get_table_names(), *sa.inspect(db).get_view_names()} == set(before)
         assert "redrive_cleanup" not in sa.inspect(db).get_schema_names()
 
 
