@@ -54,7 +54,7 @@ def protect_archive(target: SweptDatabase) -> None:
         if not can_protect(db):
             return
     with target.write_transaction() as db:
-        db.execute(sa.text(f"SELECT {_PROTECT}"))
+        db.execute(sa.select(sa.text(_PROTECT)))
 
 
 def prepare_batch(db: Connection, *, protect: bool) -> None:
@@ -99,8 +99,7 @@ def find_access_problems(db: Connection, graph: Graph) -> Iterator[Problem]:
                     False,
                     f"pg_dump --enable-row-security fails on the archive for {roles}, because row-level security"
                     f" may hide rows of {table.name}",
-                    f"for a role that takes backups, run: CREATE POLICY backup ON {table.name} FOR SELECT TO ROLE_NAME"
-                    " USING (true)",
+                    f"give each role that takes backups a policy on {table.name} with USING (true)",
                 )
         for name in db.scalars(statement("dropped_secured_sources")):
             message = f"the archive keeps row-level security for the rows of {name}, which was dropped"
