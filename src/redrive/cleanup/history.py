@@ -11,10 +11,11 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_tables import ARCHIVE, OUTBOX
 from redrive.cleanup.guard import admit_alone
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.policy_records import are_holds_recorded
 from redrive.cleanup.report import latest_complete
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, check_installed, own_time
 from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase
-from redrive.errors import InvalidInput
+from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.tables.audit import append_audit
@@ -25,6 +26,9 @@ def delete_oldest_sweep(target: SweptDatabase, policy: RetentionPolicy, ledger: 
     """Delete one expired sweep with its partitions and receipts, in one transaction. Return whether there was one."""
     with target.read_transaction() as db:
         check_installed(db)
+        if not are_holds_recorded(db):
+            message = "earlier sweeps may be the only record of legal holds, so no history is deleted"
+            raise ConfigError(message, param="history", hint="run: redrive sweep install")
         sweep = db.scalar(_expired_sweeps(db, policy).order_by(SWEEP.c.due_at).limit(1))
         if sweep is None:
             return False

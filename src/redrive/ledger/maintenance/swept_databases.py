@@ -71,7 +71,7 @@ def update_locations(
 ) -> None:
     """Store the current databases of some policies, and delete all those of the policies in ``forget``. Blocks.
 
-    ``address`` identifies where the caller has opened the ledger. A database that a new one replaces is kept as a former one.
+    ``address`` is where the caller has opened the ledger. A replaced database is kept as a former one.
     """
     wanted = [job for policy, location in sorted(locations.items()) for job in _jobs(policy, location, address)]
 
