@@ -210,7 +210,6 @@ def test_dump_without_a_swept_table_restores_with_every_archive_and_its_readers(
         managed.add_role("outsider", READ_REDRIVE)
         add_all_data_reader(managed, "everything")
         upkeep(app)
-    # The policies' records are beside the point here, and `sweep install` writes them again.
     options = "--format=custom", "--exclude-table=log"
     assert managed.client("pg_dump", *options, f"--file={dump}").stderr == ""
     with managed.sibling() as copy:
