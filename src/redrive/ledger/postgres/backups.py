@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     import psycopg
 
 _ROLE_LOCKED_OUT: Final = "RD021"
-_READ_PRIVILEGES: Final = ("USAGE ON SCHEMA", "SELECT ON ALL TABLES IN SCHEMA", "SELECT ON ALL SEQUENCES IN SCHEMA")
-_FRAGMENT: Final = re.compile(r"\{(\w+)\}")
+_FRAGMENT: Final = re.compile(r"\{([a-z_]+)\}")
 
 
 class BackupProblem(NamedTuple):
@@ -51,7 +50,7 @@ def find_locked_out_roles(conn: psycopg.Connection[Any]) -> list[BackupProblem]:
         BackupProblem(
             f"role {role} can read every table except redrive's, so pg_dump fails for it",
             "if it takes backups, run as the owner of redrive's tables: "
-            + "; ".join(f"GRANT {privilege} {schemas} TO {role}" for privilege in _READ_PRIVILEGES),
+            + _statement("read_grants").replace("\n", " ").format(schemas, role),
         )
         for role, schemas in conn.execute(_statement("locked_out_roles"))
     ]

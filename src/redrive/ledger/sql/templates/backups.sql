@@ -132,6 +132,12 @@ SELECT quote_ident(rolname), schemas FROM locked_out AS member
 WHERE NOT EXISTS (SELECT FROM locked_out WHERE oid <> member.oid AND pg_has_role(member.oid, oid, 'USAGE'))
 ORDER BY rolname
 
+-- name: read_grants (postgres)
+-- Printed as advice. {0} the schemas {1} the role
+GRANT USAGE ON SCHEMA {0} TO {1};
+GRANT SELECT ON ALL TABLES IN SCHEMA {0} TO {1};
+GRANT SELECT ON ALL SEQUENCES IN SCHEMA {0} TO {1}
+
 -- name: guard_schema (postgres)
 -- The schema of a function that guards legal hold tables in another schema. There can be one for each tenant.
 SELECT CAST(CAST(pronamespace AS regnamespace) AS text)
