@@ -9,6 +9,7 @@ from tests.support.pages import ROOT
 
 TESTS = ROOT / "tests"
 OTHER_FOLDERS = {
+    "backups",
     "compatibility",
     "docs",
     "examples",

@@ -78,7 +78,7 @@ def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     if holds.active is not None:
         tests.append(is_not_true(is_false(table.c[holds.active])))
     columns = [table.c[name] for name in dict.fromkeys((*as_tuple(holds.object), *as_tuple(holds.tenant)))]
-    return sa.select(*columns or [sa.true()]).select_from(table).where(*tests).subquery()
+    return (sa.select(*columns) if columns else sa.select(sa.true())).select_from(table).where(*tests).subquery()
 
 
 def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
