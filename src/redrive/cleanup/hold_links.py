@@ -297,7 +297,7 @@ class LiveLinks:
     @cached_property
     def _successor_tables(self) -> dict[str, str]:
         """The table that each policy has named since its recorded one vanished."""
-        catalog, successors = self._catalog, {}
+        catalog, successors = self._catalog, dict[str, str]()
         configured = {policy.name: [policy.table] for policy in self._policies}
         for name, records in catalog.policy_records.items():
             tables = [record.swept_table for record in records]

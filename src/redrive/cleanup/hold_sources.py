@@ -59,7 +59,7 @@ def has_undeclared_holds(db: Connection, policy: RetentionPolicy) -> bool:
 
 def lost_links(catalog: SchemaCatalog, graph: Graph) -> dict[HoldLink, str]:
     """Return the broken links to a policy's rows, each with the policy name that retires it, preferably this one's."""
-    name, lost = graph.policy.name, {}
+    name, lost = graph.policy.name, dict[HoldLink, str]()
     records = [record for record in with_earlier_links(catalog, [graph.policy]) if record.hold_links]
     if not records:
         return {}
