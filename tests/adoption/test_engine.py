@@ -134,9 +134,9 @@ def test_rename_keeps_the_work_and_earlier_checkpoints(rig, url):
     rig.app.close()
     rig.app.environment = "production"
 
-    assert rig.app.rename_environment("development").state == "preview"
+    assert rig.app.rename_environment("development", force=True).state == "preview"
     assert read_tables(url) == before
-    assert rig.app.rename_environment("development", reason="first release").state == "done"
+    assert rig.app.rename_environment("development", reason="first release", force=True).state == "done"
 
     after = read_tables(url)
     assert {table for table in after if after[table] != before[table]} == {"ledger", "audit"}

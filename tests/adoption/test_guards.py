@@ -65,6 +65,20 @@ def test_original_without_running_workers_is_refused_unless_forced(production, u
         assert mistaken.adopt_ledger("production", reason="a disk snapshot", force=True).counts["deliveries"] == 1
 
 
+@pytest.mark.slow
+def test_copy_is_not_renamed_unless_forced(production, url, request):
+    production.run(burst=True)
+    production.close()
+    with staging_at(url, production) as original:
+        until(lambda: refusal(original))  # PostgreSQL publishes its statistics after a moment
+        assert original.rename_environment("production").state == "preview"
+    with copy_of(url, request) as copy_url, staging_at(copy_url, production) as staging:
+        with pytest.raises(Conflict) as error:
+            staging.rename_environment("production", reason="mistake")
+        assert error.value.param == "force"
+        assert staging.rename_environment("production", reason="the original is lost", force=True).state == "done"
+
+
 @pytest.mark.parametrize(
     ("method", "options"), [("adopt_ledger", {"force": True}), ("rename_environment", {})], ids=["adopt", "rename"]
 )
@@ -148,12 +162,13 @@ def test_unreachable_swept_database_is_refused_before_any_change(production, url
 
 
 @pytest.mark.slow
-def test_copy_that_is_configured_with_productions_swept_database_is_refused(database, tmp_path, request):
+@pytest.mark.parametrize("jobs", [{"after_delete": {"handler": "unlink"}}, {}], ids=["with_jobs", "nothing_to_stop"])
+def test_copy_that_is_configured_with_productions_swept_database_is_refused(database, tmp_path, request, jobs):
     swept = Swept.at(database, tmp_path)
     request.addfinalizer(swept.engine.dispose)
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
-    policy = {**POLICY, "holds": False, "archive": "30d", "after_delete": {"handler": "unlink", "columns": ["id"]}}
+    policy = {**POLICY, "holds": False, "archive": "30d", **jobs}
     swept.sweep(notes=policy)
     before = read_tables(database)
 

@@ -66,10 +66,12 @@ class EnvironmentChanger:
             adoption.write(lambda tx, now: self._finish_adoption(tx, now, baseline))
         return replace(report, state="done", migrations=migrations)
 
-    def rename(self) -> EnvironmentChange:
+    def rename(self, *, force: bool) -> EnvironmentChange:
         """Give the ledger the new environment, and change nothing else."""
         migrations = self._check_request()
         baseline = guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
+        if not force:
+            guards.refuse_copy(self.url, self._where, self.previous_environment)
         if self.reason is None:
             return self._report(migrations)
 

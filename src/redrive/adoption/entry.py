@@ -56,6 +56,7 @@ class AdoptionMixin(Producer):
         from_environment: str,
         *,
         reason: str | None = None,
+        force: bool = False,
         progress: Callable[[str], None] | None = None,
         actor: str = "library",
     ) -> EnvironmentChange:
@@ -64,13 +65,14 @@ class AdoptionMixin(Producer):
         Args:
             from_environment: The ledger's current environment, such as ``development``.
             reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            force: Accept a ledger that looks like a copy, as the original can after a failover.
             progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
             actor: Who renames the environment. An ``Actor`` must be an admin of all tenants.
 
         Raises:
-            Conflict: Workers are using the ledger, or it does not belong to ``from_environment``.
+            Conflict: Workers are using the ledger, it may be a copy, or it does not belong to ``from_environment``.
         """
-        return self._environment_changer(from_environment, reason, progress, actor).rename()
+        return self._environment_changer(from_environment, reason, progress, actor).rename(force=force)
 
     def _environment_changer(
         self, from_environment: str, reason: str | None, progress: Callable[[str], None] | None, actor: str

@@ -78,9 +78,26 @@ def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, prog
 def refuse_original(url: str, where: str, environment: str) -> None:
     """Raise :class:`Conflict` if workers have run in this very database, although none may be running now."""
     with opening.unchecked_reader(url) as tx:
-        is_postgres = tx.dialect == "postgres"
-        if tx.rows(sql("workers_ran_here"))[0][0] if is_postgres else is_worker_file(tx, path_of(url)):
+        if _have_workers_run_here(tx, url):
             raise original_error(f"ledger {where}", "workers", environment)
+
+
+def refuse_copy(url: str, where: str, environment: str) -> None:
+    """Raise :class:`Conflict` if the ledger has had workers, and nothing shows that they ran in this very database."""
+    with opening.unchecked_reader(url) as tx:
+        if tx.rows(sql("workers_ever_registered"))[0][0] and not _have_workers_run_here(tx, url):
+            raise Conflict(
+                f"ledger {where} may be a copy, which would repeat the jobs and webhooks of {environment}",
+                param="force",
+                hint="nothing was changed; for a copy, use ledger adopt instead. If you are certain that this is the "
+                "only ledger with this work, pass --force",
+            )
+
+
+def _have_workers_run_here(tx: Tx, url: str) -> bool:
+    return (
+        bool(tx.rows(sql("workers_ran_here"))[0][0]) if tx.dialect == "postgres" else is_worker_file(tx, path_of(url))
+    )
 
 
 def original_error(database: str, activity: str, environment: str) -> Conflict:

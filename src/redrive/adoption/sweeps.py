@@ -18,6 +18,7 @@ from redrive.cleanup.policy_records import blank_policy
 from redrive.cleanup.tables import PARTITION, SWEEP, check_schema_access, dialect_of
 from redrive.cleanup.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
 from redrive.errors import Conflict, RedriveError
+from redrive.process.shared_objects import create_dicts
 
 KINDS: Final = ("sweeps", "after_delete_jobs", "archives")
 """The kinds of records that a report counts."""
@@ -47,7 +48,7 @@ class InheritedSweeps(NamedTuple):
 
 
 def find_inherited_sweeps(known: KnownPolicies) -> list[InheritedSweeps]:
-    """Read each database that has something to stop. Raise if one is unreachable, because its jobs would run later."""
+    """Read each database that has sweeps. Raise if one is unreachable, because its jobs would run later."""
     by_target: dict[SweptDatabase, InheritedSweeps | None] = {}
     for policy in (blank_policy(""), *known.configured.values()):
         description = f"the database of policy {policy.name}" if policy.name else "the ledger's database"
@@ -57,7 +58,7 @@ def find_inherited_sweeps(known: KnownPolicies) -> list[InheritedSweeps]:
                     by_target[target] = _read(target, description)
         except RedriveError as exc:
             raise type(exc)(f"cannot read {description}: {exc.message}", param=exc.param, hint=exc.hint) from exc
-    return [inherited for inherited in by_target.values() if inherited and any(inherited.counts.values())]
+    return [inherited for inherited in by_target.values() if inherited]
 
 
 def _read(target: SweptDatabase, description: str) -> InheritedSweeps | None:
@@ -86,3 +87,6 @@ def stop_sweeps(databases: Iterable[InheritedSweeps], actor: str, reason: str, n
             with inherited.target.write_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
                 db.execute(sa.delete(OUTBOX))
                 db.execute(sa.update(ARCHIVE).where(_HAS_DEFERRED_JOBS).values(after_delete=None))
+
+
+create_dicts(globals())

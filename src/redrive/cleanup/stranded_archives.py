@@ -25,8 +25,8 @@ def find_stranded_archives(known: KnownPolicies) -> Iterator[PolicyFinding]:
     for name, message in errors.items():
         if name not in known.configured:
             hint = (
-                f"define [cleanup.{name}] with its database and enabled = false; if the database has no archives left,"
-                f" run: redrive sweep install --forget {shlex.quote(name)}"
+                f"define [cleanup.{name}] with its database and enabled = false; if this ledger is a copy, or the"
+                f" database has no archives left, instead run: redrive sweep install --forget {shlex.quote(name)}"
             )
             yield PolicyFinding(name, True, f"archives may never be erased: {message}", hint)
     own_policies = {*known.configured, *known.removed()}

@@ -282,7 +282,8 @@ class SweptDatabases:
                 f"cleanup.{policy.name}: did not connect to {database.removeprefix(UNTRUSTED)}, because the"
                 " configuration does not name it and this ledger may be a copy",
                 param="database",
-                hint=f"to reach its archives, define [cleanup.{policy.name}] with a database and enabled = false",
+                hint="if this ledger is a copy, give it an environment of its own with ledger adopt; only if it is the"
+                f" original, define [cleanup.{policy.name}] with that database and enabled = false",
             )
         if not database.startswith("env:"):
             return database

@@ -125,7 +125,7 @@ def hot_statement_names() -> set[str]:
     )
     for module in (*sqlite_modules, "lifecycle/close", "lifecycle/reap"):
         names |= set(re.findall(r'sql\("(\w+)"\)', root.joinpath(f"{module}.py").read_text(encoding="utf-8")))
-    return names
+    return names - {"complete_in_handler"}  # only PostgreSQL has this one
 
 
 SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}

@@ -22,6 +22,9 @@ FromEnvironment = Annotated[
 Force = Annotated[
     bool, typer.Option("--force", help="Accept a database in which workers have run, such as a disk snapshot")
 ]
+ForceRename = Annotated[
+    bool, typer.Option("--force", help="Accept a ledger that looks like a copy, as the original can after a failover")
+]
 _RECORDS: Final = {
     "deliveries": ("unfinished deliveries", "cancel"),
     "batches": ("open batches", "cancel without callbacks"),
@@ -56,7 +59,11 @@ def adopt(
 
 
 def rename_environment(
-    session: CliSession, from_environment: FromEnvironment, reason: WhyNot = None, yes: Yes = False
+    session: CliSession,
+    from_environment: FromEnvironment,
+    reason: WhyNot = None,
+    yes: Yes = False,
+    force: ForceRename = False,
 ) -> int | None:
     """Give the ledger the configured environment, and keep its work. Without --reason, only previews.
 
@@ -65,7 +72,7 @@ def rename_environment(
 
     Example: redrive ledger rename-environment --from development --environment production --reason "first release"
     """
-    change = partial(session.app().rename_environment, from_environment)
+    change = partial(session.app().rename_environment, from_environment, force=force)
     return _preview_and_change(session, change, reason, yes=yes, keeps_work=True)
 
 

@@ -253,8 +253,9 @@ def stuck_schedule(schedule: StuckSchedule) -> Wording:
 
 
 def refused_sweep(refusal: RefusedSweep) -> Wording:
-    summary = f"cleanup policy {refusal.policy} cannot sweep: {refusal.problem}"
-    return Wording(summary, "see how to fix it", f"redrive sweep check {shlex.quote(refusal.policy)}")
+    summary = f"cleanup policy {refusal.policy} could not sweep when it was last tried: {refusal.problem}"
+    remedy = "after the fix, a running worker or the next sweep clears this warning; see how to fix it"
+    return Wording(summary, remedy, f"redrive sweep check {shlex.quote(refusal.policy)}")
 
 
 def dead_letters(count: Count, tenant: str | None) -> Wording:

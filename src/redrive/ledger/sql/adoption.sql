@@ -13,6 +13,9 @@ SELECT audit, before FROM {schema}.audit WHERE target = 'ledger' AND action IN (
 -- the statistics of its source.
 SELECT pg_stat_get_tuples_updated('{schema}.worker'::regclass) > 0
 
+-- name: workers_ever_registered
+SELECT (SELECT min(worker) FROM {schema}.worker) IS NOT NULL
+
 -- name: maintenance_forget_matching
 -- $1 pattern
 DELETE FROM {schema}.maintenance WHERE job LIKE $1::text
