@@ -169,13 +169,15 @@ def check_environment(found: str | None, environment: str, where: str) -> None:
 
 def environment_mismatch(stored: str, configured: str, where: str) -> EnvironmentMismatch:
     """Return the error for a ledger of another environment, with the two commands that change a ledger's."""
-    options = f"--from {shlex.quote(stored)} --environment {shlex.quote(configured)}"
+    old_name, new_name = shlex.quote(stored), shlex.quote(configured)
     return EnvironmentMismatch(
         f"ledger {where} belongs to environment {stored!r}, but this process is configured for {configured!r}",
         param="environment",
         hint="nothing was changed; check the ledger URL and the environment setting\n"
-        f"if this database is a copy, cancel the work that it inherited: redrive ledger adopt {options}\n"
-        f"if it is the original, keep its work under the new name: redrive ledger rename-environment {options}",
+        "if this database is a copy, cancel the work that it inherited: "
+        f"redrive ledger adopt --from {old_name} --environment {new_name}\n"
+        "if it is the original, keep its work under the new name: "
+        f"redrive ledger rename-environment --from {old_name} --environment {new_name}",
     )
 
 

@@ -32,7 +32,7 @@ class Command(flush.Command):  # type: ignore[misc]
         elif not _contains_ledger(connections[options["database"]]):
             self._report(
                 "redrive's ledger is not flushed, so its pending jobs may still refer to the deleted rows. "
-                "To cancel them, see: manage.py redrive cancel --help"
+                "Cancel those jobs before you start a worker."
             )
             super().handle(**options)
         else:
