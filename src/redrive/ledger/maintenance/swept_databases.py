@@ -32,7 +32,7 @@ class StoredDatabase(NamedTuple):
     """The ledger's addresses in the processes that stored a URL. Earlier releases stored none."""
 
 
-class _Entry(NamedTuple):
+class _LocationEntry(NamedTuple):
     job: str
     stored_at: int
     policy: str
@@ -52,7 +52,7 @@ def read_locations(ledger: Ledger) -> dict[str, str | None]:
 
 def read_databases(ledger: Ledger) -> list[StoredDatabase]:
     """Return the current and former databases of all policies. Blocks."""
-    entries_by_database: dict[tuple[str, str | None], list[_Entry]] = {}
+    entries_by_database: dict[tuple[str, str | None], list[_LocationEntry]] = {}
     for entry in ledger.peek_sync(_entries):
         entries_by_database.setdefault((entry.policy, entry.location), []).append(entry)
     return [
@@ -114,6 +114,6 @@ def _jobs(policy: str, location: str | None, address: str) -> list[str]:
     return [_CURRENT + json.dumps([policy, location]), *used]
 
 
-def _entries(tx: Tx) -> list[_Entry]:
+def _entries(tx: Tx) -> list[_LocationEntry]:
     rows = tx.rows(sql("maintenance_jobs"), ("archives __ [%",))
-    return [_Entry(job, stored_at, *json.loads(job[job.index("[") :])) for job, stored_at in rows]
+    return [_LocationEntry(job, stored_at, *json.loads(job[job.index("[") :])) for job, stored_at in rows]
