@@ -118,7 +118,6 @@ def test_incidents_are_reported_within_two_minutes_and_healthy_work_is_not(tmp_p
         result.result()
 
 
-@pytest.mark.alone  # workers rest between surveys in proportion to their real duration
 @pytest.mark.promise("alerts-bounded")
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url):
