@@ -16,7 +16,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_history import share_with_0_7_0, with_earlier_links
-from redrive.cleanup.hold_links import LiveLinks
+from redrive.cleanup.hold_links import LiveLinks, with_tables
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.policy_records import (
     HoldLink,
@@ -109,6 +109,17 @@ def unrecorded_links(catalog: SchemaCatalog, graph: Graph) -> set[HoldLink]:
     recorded = {link._replace(declared_by="") for link in stored}
     recorded |= {link.identity for link in recorded}
     return {link for link in links if link._replace(declared_by="") not in recorded}
+
+
+def depends_on_unrecorded_links(catalog: SchemaCatalog, graph: Graph) -> bool:
+    """Return whether the loss of an unrecorded link could make the policy remove held rows.
+
+    That is not so for a child's link to its parent, without which the policy no longer reaches the child.
+    """
+    names = catalog.qualified_names
+    links = (node.path[-1] for node in graph.nodes if node.path)
+    to_parents = {with_tables(HoldLink("owner", link.table, link.columns, link.parent), names) for link in links}
+    return any(link.identity not in to_parents for link in unrecorded_links(catalog, graph))
 
 
 def record_new_links(catalog: SchemaCatalog, ddl: Ddl, graph: Graph) -> list[str]:

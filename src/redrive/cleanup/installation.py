@@ -17,7 +17,13 @@ from redrive.cleanup.archive_ddl import OBJECT_NAMES, ArchiveDdl
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
 from redrive.cleanup.graph import Graph
-from redrive.cleanup.hold_sources import describe_links, lost_links, record_new_links, record_policies
+from redrive.cleanup.hold_sources import (
+    depends_on_unrecorded_links,
+    describe_links,
+    lost_links,
+    record_new_links,
+    record_policies,
+)
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.policy_records import PolicyRecord, blank_policy, write_record
 from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
@@ -152,14 +158,18 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
 
 
 def extend_record(db: Connection, policy: RetentionPolicy) -> bool:
-    """Record the hold links that have appeared since a policy's installation. Return whether that was possible."""
+    """Record the hold links that have appeared since a policy's installation, if the role may.
+
+    Returns whether the record now has every link that keeps the policy from removing held rows.
+    """
     lock_installation(db)
     catalog = SchemaCatalog(db)
+    graph = build_graph(catalog, policy)
     if find_missing_privileges(
         db, [RequiredPrivilege(POLICY.name, "UPDATE" if record_of(catalog, policy) else "INSERT", "")]
     ):
-        return False
-    SchemaChange(record_new_links(catalog, Ddl(db), build_graph(catalog, policy))).apply(db)
+        return not depends_on_unrecorded_links(catalog, graph)
+    SchemaChange(record_new_links(catalog, Ddl(db), graph)).apply(db)
     return True
 
 

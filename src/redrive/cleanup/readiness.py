@@ -58,7 +58,8 @@ class Readiness:
     def require(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
 
-        Also record the links to legal holds that are new since the installation. A role that may not is refused.
+        Also record the links to legal holds that are new since the installation. A role that may not is refused, unless
+        the links protect no rows from this policy.
         """
         for finding in self.review(policy):
             if finding.stops:
