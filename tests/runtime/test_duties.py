@@ -20,7 +20,7 @@ from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
-from redrive.runtime import dedicated_relay, periodic, runner
+from redrive.runtime import dedicated_relay, periodic, relay_role, runner
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.worker import maintenance
 from redrive.worker.duties import Duties, Duty
@@ -56,6 +56,7 @@ def run_to_exit(scene, longest_wait_s=None, **options):
 
 
 def use_broker(scene):
+    scene.monkeypatch.setattr(relay_role, "RENEW_S", 3600)  # a renewal fails while the ledger's clock stands still
     scene.app.mechanism = new_queue("redis", scene.request.getfixturevalue("redis_url"))
 
 
