@@ -132,6 +132,7 @@ def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url):
         for _ in range(4):
             app.run(burst=True)
             clock.advance(40)
+        survey_after(app, clock, 0)  # a burst counts the failures once, maybe before the last ones have repeated
         opened = received(hooks)
         assert 1 <= len(opened) <= 5
         assert (opened[-1]["code"], opened[-1]["count"]) == ("failing", 10_000)
