@@ -143,7 +143,7 @@ def test_nothing_is_deleted_when_row_level_security_hides_legal_holds(swept_post
     policy = {**POLICY, "holds": HOLDS}
     with swept.app(notes=policy) as app:
         app.sweeps.run("notes")
-    role = "pg_read_all_data"  # one that is there, and that nobody logs in as
+    role = "pg_read_all_stats"  # a role of every version that nobody logs in as
     swept.do(
         f"GRANT ALL ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role}",
         "ALTER TABLE hold ENABLE ROW LEVEL SECURITY",
