@@ -145,6 +145,7 @@ def test_nothing_is_deleted_when_row_level_security_hides_legal_holds(swept_post
         app.sweeps.run("notes")
     role = "pg_read_all_stats"  # a role of every version that nobody logs in as
     swept.do(
+        f"GRANT USAGE ON SCHEMA public, redrive_cleanup TO {role}",
         f"GRANT ALL ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role}",
         "ALTER TABLE hold ENABLE ROW LEVEL SECURITY",
     )
