@@ -160,6 +160,31 @@ def test_destination_keeps_its_backlog_and_recover_button_after_one_success(rig:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("count", "unproven"), [(2, "inactive"), (6, "failing")])
+def test_destination_seems_fixed_only_after_a_success_of_the_failed_event_type(
+    rig: ConsoleRig, count: int, unproven: str
+) -> None:
+    rig.destination("crm")
+    rig.publish(count, event_type="order.paid")
+    rig.work(BUSY)
+    for event_type, state in (("user.added", unproven), ("order.paid", "recovered")):
+        wait(rig, MINUTE)
+        rig.publish(event_type=event_type)
+        rig.work(OK)
+        assert states(rig) == {"crm": state}
+
+
+@pytest.mark.slow
+def test_tenant_seems_fixed_only_after_successes_of_most_of_its_failed_work(rig: ConsoleRig) -> None:
+    for handler in HANDLERS[:3]:
+        work(rig, FATAL, 3, handler=handler, tenant="acme")
+    for handler, state in zip(HANDLERS, ("failing", "recovered"), strict=False):
+        wait(rig, MINUTE)
+        work(rig, OK, 1, handler=handler, tenant="acme")
+        assert states(rig) == {"acme": state}
+
+
+@pytest.mark.slow
 def test_tenant_that_fails_in_several_handlers_is_one_group(rig: ConsoleRig) -> None:
     for handler in HANDLERS:
         work(rig, replace(BUG, location=f"{handler}.py:1 in run"), 2, handler=handler)

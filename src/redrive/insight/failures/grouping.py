@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK
@@ -88,8 +88,8 @@ class Group:
         self.succeeded_at: int | None = None
         self.tested_at: int | None = None
         self.partial = False
-        self.only_other_types_succeed = False
-        """Whether the successes since a partial failure are all of event types that the group lacks."""
+        self.only_other_work_succeeds = False
+        """Whether the successes since the last failure are of other event types or handlers than most failures."""
         self.state = FailureState.RETRYING
 
 
@@ -162,6 +162,12 @@ def list_event_types(counts: Iterable[FailureCount]) -> list[str]:
     return sorted(sizes, key=lambda event_type: (-sizes[event_type], event_type))
 
 
+def is_most_of(group: Group, *, handlers: Container[str] = (), event_types: Container[str | None] = ()) -> bool:
+    """Return whether at least half of a group's deliveries have one of these handlers or event types."""
+    counts = (count for count in group.own.counts if count.handler in handlers or count.event_type in event_types)
+    return 2 * sum(count.waiting + count.dead for count in counts) >= group.own.waiting + group.own.dead
+
+
 def assign_states(groups: Sequence[Group], now: int) -> None:
     """Set each group's state from its backlog and its evidence of successes."""
     unbroken = Counter[tuple[str, str]]()  # a subject's failures since its last success, whatever their causes
@@ -197,9 +203,9 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
 def _has_recovered(group: Group, now: int) -> bool:
     """Return whether the cause seems fixed. After a partial failure, a success alone does not show that."""
     backlog = group.own
-    if group.tested_at is not None:
+    if group.tested_at is not None and not (group.partial and group.only_other_work_succeeds):
         return True
-    if (group.succeeded_at or 0) <= backlog.last_at or group.only_other_types_succeed:
+    if (group.succeeded_at or 0) <= backlog.last_at or group.only_other_work_succeeds:
         return False
     # The successes of other payloads say nothing about a job that was rejected, or that keeps its sequence waiting.
     is_isolated = backlog.failed < MIN_DELIVERIES

@@ -113,6 +113,8 @@ class FailureGroup(Record):
     """Number of the group's deliveries that first failed in each five minutes of the last hour, oldest first."""
     example: str
     """The ID of the newest delivery. In a stuck group, a hanging or overdue delivery."""
+    in_doubt: bool = False
+    """Whether the newest job is a dead letter that may have taken effect, so that a recovery must allow for that."""
     partial: bool = False
     """Whether other deliveries succeeded while these failed."""
     succeeded_at: int | None = None
@@ -151,7 +153,7 @@ class FailureGroup(Record):
         if self.state is FailureState.STUCK:
             return None
         options = [f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items()]
-        if self.is_imported:  # the other system may have run them in part
+        if self.is_imported or self.in_doubt:
             options.append("--allow-in-doubt")
         elif self.kind is not FailureKind.DESTINATION:
             options.append("--include-retryable")

@@ -11,13 +11,14 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
+from redrive.domain.pools import is_django_queue
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import (
-    MIN_DELIVERIES,
     Group,
     assign_states,
     build_groups,
     count_by_tenant,
+    is_most_of,
     list_event_types,
     trend_of,
 )
@@ -34,7 +35,7 @@ from redrive.insight.failures.records import (
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures, stuck_tenants
 from redrive.ledger.stats.backlog import unusable_destinations
-from redrive.ledger.stats.failures import FailureCount
+from redrive.ledger.stats.failures import FailureCount, FailureExample
 from redrive.ledger.stats.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.tx import Tx
 
@@ -43,11 +44,25 @@ MAX_GROUPS: Final = 1_000
 """Maximum number of groups in a report."""
 MAX_DEAD_LETTER_TOTALS: Final = 100
 """Maximum number of handlers, of tenants and of destinations whose dead letters are totalled separately."""
+_MAX_SEQ: Final = 2**63 - 1
 _TOP_TENANTS: Final = 5
 _TOP_EVENT_TYPES: Final = 10
 _NAMED_EVENT_TYPES: Final = 3
 _DELIVERY_BATCH: Final = 10_000
 _GROUP_BATCH: Final = 500
+_UNSENT: Final = frozenset(
+    {
+        Category.DNS,
+        Category.CONNECT,
+        Category.TLS,
+        Category.PROXY,
+        Category.TIMEOUT_UNSENT,
+        Category.FORBIDDEN_ADDRESS,
+        Category.OWN_FAULT,
+    }
+)
+"""The failures of requests that no receiver has seen, and which therefore cannot depend on the event type."""
+_NO_EXAMPLE: Final = FailureExample("", None, False)
 _URGENCY: Final = {state: 0 if state.is_active else rank for rank, state in enumerate(FailureState)}
 _STUCK_TEXT: Final = {
     StuckReason.PAUSED: "is paused with no end time",
@@ -161,26 +176,34 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
     def look_up(tx: Tx, batch: Sequence[Group]) -> None:
         destinations = {group.key.subject for group in batch if group.key.kind is FailureKind.DESTINATION}
         evidence = failures.destination_successes(tx, destinations) if destinations else {}
-        for group in batch:
-            if group.key.category in IMPORT_CATEGORIES:
-                continue  # a successful publish does not show that the consumer was fixed
+        for group in filter(_has_telling_successes, batch):
             kind, name = group.key[:2]
-            times = [last_success[kind, name]]
+            succeeded_at = last_success[kind, name]
             if kind is FailureKind.DESTINATION:
-                succeeded_at, tested_at = evidence[name]
-                times.append(succeeded_at or 0)
+                delivered_at, tested_at = evidence[name]
+                succeeded_at = max(succeeded_at, delivered_at or 0)
                 group.tested_at = tested_at if (tested_at or 0) > group.own.last_at else None
+                if group.key.category not in _UNSENT and succeeded_at > group.own.last_at:
+                    group.only_other_work_succeeds = _only_other_types_succeed(tx, group)
             elif kind is FailureKind.TENANT:
-                times += [
-                    success.at for success in failures.recent_successes(tx, name) if success.handler in group.handlers
-                ]
-            group.succeeded_at = max(times) or None
-            group.partial = max(times) >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
-            if kind is FailureKind.DESTINATION and group.partial and group.own.failed >= MIN_DELIVERIES:
-                group.only_other_types_succeed = _only_other_types_succeed(tx, group)
+                successes = [entry for entry in failures.recent_successes(tx, name) if entry.handler in group.handlers]
+                succeeded_at = max((success.at for success in successes), default=0)
+                fixed = {success.handler for success in successes if success.at > group.own.last_at}
+                group.only_other_work_succeeds = not is_most_of(group, handlers=fixed)
+            group.succeeded_at = succeeded_at or None
+            group.partial = succeeded_at >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
 
     for batch in _batches(groups, _GROUP_BATCH):
         read(partial(look_up, batch=batch))
+
+
+def _has_telling_successes(group: Group) -> bool:
+    """Return whether a success of a group's subject can show that its cause is fixed.
+
+    A publish shows nothing about a broker's consumer, and a Django queue's own handler runs many different tasks.
+    """
+    is_django_queue_handler = group.key.kind is FailureKind.HANDLER and is_django_queue(group.key.subject)
+    return not (group.key.category in IMPORT_CATEGORIES or is_django_queue_handler)
 
 
 def _succeeded_meanwhile(tx: Tx, group: Group, tenant: str | None) -> bool:
@@ -196,8 +219,12 @@ def _succeeded_meanwhile(tx: Tx, group: Group, tenant: str | None) -> bool:
 
 
 def _only_other_types_succeed(tx: Tx, group: Group) -> bool:
-    succeeding = failures.types_succeeding(tx, group.key.subject, group.own.seq, group.own.last_at)
-    return bool(succeeding) and succeeding.isdisjoint(list_event_types(group.own.counts))
+    succeeding = set[str]()
+    for seq in (_MAX_SEQ, group.own.seq):
+        succeeding |= failures.types_succeeding(tx, group.key.subject, seq, group.own.last_at)
+        if is_most_of(group, event_types=succeeding):
+            return False
+    return bool(succeeding)
 
 
 def _kind_and_state(group: Group | StuckTenant) -> tuple[FailureKind, FailureState]:
@@ -247,7 +274,7 @@ def _describe(
         is_webhook = kind is FailureKind.DESTINATION
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
-        example, message = examples.get(group.own.seq, ("", None))
+        example, message, is_in_doubt = examples.get(group.own.seq, _NO_EXAMPLE)
         event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
         cause = f"raised {error}" if error else describe_failure(category, status)
@@ -283,6 +310,7 @@ def _describe(
             trend=trend_of(series),
             series=series,
             example=example,
+            in_doubt=is_in_doubt and not is_webhook,
             partial=group.partial,
             succeeded_at=group.succeeded_at,
             tested_at=group.tested_at,
@@ -309,7 +337,7 @@ def _describe(
             tenant_count=1,
             top_tenants=(AffectedTenant(stuck.tenant, stuck.due.count),),
             handler_count=stuck.handlers,
-            example=examples.get(stuck.seq, ("", None))[0],
+            example=examples.get(stuck.seq, _NO_EXAMPLE).delivery,
             filters={"tenant": stuck.tenant},
         )
 

@@ -197,14 +197,19 @@ FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
 -- name: failures_examples (postgres)
--- The ID and last exception message of each delivery. $1 JSON array of seqs
-SELECT d.seq, d.delivery_id, (SELECT a.message FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
+-- The seq of each delivery, and a failures.FailureExample. Flag 256 marks a final failure. $1 JSON array of seqs
+SELECT d.seq, d.delivery_id, a.message,
+       s.disposition = 4 AND s.ambiguous = 1 AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown')
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.seq = j.seq::bigint OFFSET 0) d
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = d.seq OFFSET 0) s
+LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1) a ON true
 
 -- name: failures_examples (sqlite)
-SELECT d.seq, d.delivery_id, (SELECT a.message FROM attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
-FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+SELECT d.seq, d.delivery_id, a.message,
+       s.disposition = 4 AND s.ambiguous = 1 AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown')
+FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
+LEFT JOIN attempt a ON a.seq = d.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = d.seq)
 
 -- name: failures_destination_names (postgres)
 -- The tenant and name of each registered destination. $1 JSON array of destination IDs

@@ -67,6 +67,15 @@ class FailureCount(NamedTuple):
     event_type: str | None = None
 
 
+class FailureExample(NamedTuple):
+    """A failed delivery's ID, and its last stored exception message."""
+
+    delivery: str
+    message: str | None
+    is_in_doubt: bool
+    """Whether it is a dead letter that may have taken effect, and whose policy did not retry its last failure."""
+
+
 class Success(NamedTuple):
     """The last known success of a handler for one destination and tenant. The tenant is None if it is unknown."""
 
@@ -122,10 +131,10 @@ def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     ]
 
 
-def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:
-    """Map seqs to the delivery's ID and its last stored exception message."""
+def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, FailureExample]:
+    """Describe failed deliveries, by seq."""
     rows = tx.rows(sql("failures_examples"), (json.dumps(list(seqs)),)) if seqs else []
-    return {seq: (to_text("dlv", bytes(raw_id)), message) for seq, raw_id, message in rows}
+    return {seq: FailureExample(to_text("dlv", bytes(raw_id)), text, bool(doubt)) for seq, raw_id, text, doubt in rows}
 
 
 def destination_names(tx: Tx, destinations: Collection[str]) -> dict[str, tuple[str, str]]:
@@ -170,12 +179,8 @@ def handlers_succeeding_near(
 
 
 def types_succeeding(tx: Tx, destination: str, seq: int, after: int) -> set[str]:
-    """Return the event types that succeeded after a time, among the newest deliveries and near ``seq``."""
-    return {
-        event_type
-        for last_seq in (seq, 2**63 - 1)
-        for (event_type,) in tx.rows(sql("failures_succeeding_types"), (destination, last_seq, _TYPE_SAMPLE, after))
-    }
+    """Return the event types that succeeded after a time, among a destination's last deliveries up to ``seq``."""
+    return {row[0] for row in tx.rows(sql("failures_succeeding_types"), (destination, seq, _TYPE_SAMPLE, after))}
 
 
 def versioned_workers(tx: Tx, now: int) -> list[VersionedWorker]:
