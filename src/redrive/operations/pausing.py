@@ -286,7 +286,8 @@ def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None
         return gate.kind is GateKind.ALL or shows_shared
 
     credentials = {key: scope for key, scope in active.credentials.items() if shows_shared and key in owners}
-    return ActivePauses(tuple(pause for pause in active.pauses if is_visible(pauses.gate_of(pause))), credentials)
+    visible = tuple(pause for pause in active.pauses if is_visible(pauses.gate_of(pause)))
+    return ActivePauses(visible, credentials, active.django_queues if shows_shared else {})
 
 
 def _lock_delivery(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:

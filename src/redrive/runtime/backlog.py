@@ -73,15 +73,17 @@ def is_idle(app: Application) -> bool:
 
 def worker_routes(app: Application) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application's workers run."""
-    routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
     runs = app.worker_settings.runs
-    return [route for route in (*routes, (WebhookHandler.name, CURRENT_VERSION)) if runs(route[0])]
+    jobs = [job for job in app.job_handlers.values() if runs(job.name, job.django_queues)]
+    routes = [(job.name, version) for job in jobs for version in sorted(job.envelope_versions)]
+    return [*routes, (WebhookHandler.name, CURRENT_VERSION)] if runs(WebhookHandler.name) else routes
 
 
 def pool_routes(app: Application) -> PoolRoutes:
     """Return the routes of the pools that this application's workers run."""
     declared = {job.name: job.pool for job in app.job_handlers.values() if job.pool is not None}
-    return PoolRoutes(app.ledger, worker_routes(app), declared, app.worker_settings.pools)
+    priorities = {job.name: job.priority for job in app.job_handlers.values() if job.django_queues and job.pool}
+    return PoolRoutes(app.ledger, worker_routes(app), declared, app.worker_settings.pools, priorities)
 
 
 def _claimed_routes(app: Application) -> list[fleet.Route]:

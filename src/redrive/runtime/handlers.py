@@ -57,7 +57,8 @@ async def open_handlers(
     ):
         handlers: dict[str, Handler] = {**jobs, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender)
-        selected = {name: handler for name, handler in handlers.items() if app.worker_settings.runs(name)}
+        runs, queues = app.worker_settings.runs, {name: job.django_queues for name, job in jobs.items()}
+        selected = {name: handler for name, handler in handlers.items() if runs(name, queues.get(name, ()))}
         yield WorkerHandlers(selected, destination_cache)
 
 

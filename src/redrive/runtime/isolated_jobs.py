@@ -50,7 +50,8 @@ async def isolated_handlers(
     Raises:
         ConfigError: A child process could not import the application.
     """
-    jobs = {name: job for name, job in jobs.items() if job.isolate and app.worker_settings.runs(name)}
+    runs = app.worker_settings.runs
+    jobs = {name: job for name, job in jobs.items() if job.isolate and runs(name, job.django_queues)}
     launch = None
     if jobs and not app.is_sandboxed and (launch := build_launch(app, command, IDLE_TIMEOUT_S)) is None:
         unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import CompletionStatus, Lease, lease_key
+from redrive.domain.job_options import options_of
 from redrive.domain.outcome import Outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -50,7 +51,7 @@ class JobLedger:
     def stopped(self, lease: Lease) -> bool:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
-        scope_names = (lease.handler, lease.destination, lease.tenant)
+        scope_names = (lease.handler, lease.destination, lease.tenant, options_of(lease.options).pool)
         scopes = ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, ledger.estimate(), *scope_names))
         return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
 

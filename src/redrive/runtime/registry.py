@@ -298,15 +298,21 @@ class HandlerRegistry(Producer):
         def register(function: F) -> F:
             if name in self._schedules:
                 raise ConfigError(f"there is already a schedule {name!r}", param="name")
-            if isinstance(function, Task):
-                check_scheduled(function, definition.payload, options)
-                self._schedules[name] = replace(definition, handler=function.name)
+            if handler := self._scheduled_handler(function, definition.payload, options):
+                self._schedules[name] = replace(definition, handler=handler)
             else:
                 register_handler(function)
                 self._schedules[name] = definition
             return function
 
         return register
+
+    def _scheduled_handler(self, function: Any, payload: Mapping[str, Any], options: Mapping[str, Any]) -> str | None:
+        """Return the handler of a task after checking its schedule, or None for a plain function."""
+        if not isinstance(function, Task):
+            return None
+        check_scheduled(function, payload, options)
+        return function.name
 
     @contextlib.contextmanager
     def _prepare_runs(self, runs: Sequence[ScheduledRun]) -> Iterator[InsertRuns]:
@@ -367,7 +373,8 @@ class HandlerRegistry(Producer):
     def worker_settings(self) -> WorkerSettings:
         """The settings for this application's workers."""
         is_threaded = any(
-            (job.isolate or not job.is_async) and self._worker.runs(job.name) for job in self._handlers.values()
+            (job.isolate or not job.is_async) and self._worker.runs(job.name, job.django_queues)
+            for job in self._handlers.values()
         )
         return with_selected_pools(self, self._worker.for_threads() if is_threaded else self._worker)
 

@@ -29,6 +29,7 @@ def select_handlers(app: Application) -> list[str]:
             if not any(fnmatchcase(name, pattern) for name in names):
                 hint = did_you_mean(pattern, names, f"choose from: {', '.join(names)}")
                 raise ConfigError(f"{param} {pattern!r} matches no handler of this application", param=param, hint=hint)
-    if selected := [name for name in names if settings.runs(name)]:
+    queues = {name: job.django_queues for name, job in app.job_handlers.items()}
+    if selected := [name for name in names if settings.runs(name, queues.get(name, ()))]:
         return selected
     raise ConfigError("exclude_handler leaves no handler to run", param="exclude_handler", hint="remove an exclusion")

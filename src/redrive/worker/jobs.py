@@ -10,7 +10,7 @@ import logging
 import time
 import warnings
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
@@ -154,6 +154,10 @@ class JobHandler:
         """The version of a policy whose attempts serve only to replace lost ones. Set for Django's tasks."""
         self.is_outage: Callable[[BaseException], bool] = lambda exc: False
         """Recognizes the exceptions that ``no_retry_policy`` treats as a lost attempt."""
+        self.django_queues: Collection[str] = ()
+        """The handlers of the queues in which a Django task can be enqueued. Selecting one selects the task."""
+        self.on_final_error: Callable[[str, BaseException], None] | None = None
+        """Receives the delivery ID and the exception of an attempt that will not be retried."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -380,7 +384,7 @@ class JobHandler:
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
         if timed_out:
-            return replace(TIMED_OUT, stack=capture(exc, self._package)[1])
+            return self._passing_on(context, exc, replace(TIMED_OUT, stack=capture(exc, self._package)[1]))
         signal = exc
         if not isinstance(exc, SIGNALS):
             retry_on = options_of(context._lease.options).retry_on
@@ -393,7 +397,16 @@ class JobHandler:
         elif isinstance(exc, Permanent) and exc.reason:
             self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}")
         is_interrupted = self.is_interrupted(context, exc)
-        return self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
+        outcome = self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
+        return self._passing_on(context, exc, outcome)
+
+    def _passing_on(self, context: Context, exc: BaseException, outcome: Outcome) -> Outcome:
+        """Return ``outcome``, after passing ``exc`` to :attr:`on_final_error` if it seems to end the job."""
+        if self.on_final_error is None or outcome.kind in SUCCESS or outcome.flags & Flag.TOLD_TO_WAIT:
+            return outcome
+        if outcome.kind is OutcomeKind.PERMANENT or context.attempt >= context.max_attempts:
+            self.on_final_error(context.delivery_id, exc)
+        return outcome
 
     def is_interrupted(self, context: Context, exc: BaseException) -> bool:
         """Return whether ``exc`` is a database outage in a job whose policy retries only lost attempts."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, route_name, serves
+from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, is_django_queue, route_name, serves
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import pools
 from redrive.ledger.tables.pools import WaitingRoute
@@ -15,6 +16,8 @@ from redrive.process.threads import to_daemon_thread
 DISCOVERY_INTERVAL_S: Final = 1.0
 _FORGET_AFTER_S: Final = 3600.0
 """Seconds without a waiting job after which a worker stops asking for a route that it had discovered."""
+_MAX_FULLY_DECLARED: Final = 50
+"""With more Django tasks than this, listing every priority of each would slow all claims."""
 
 
 class PoolRoutes:
@@ -24,18 +27,27 @@ class PoolRoutes:
         handler_routes: The (handler, envelope version) pairs that the worker can run.
         declared: The pool of each handler that has one.
         selected: The worker's pools, or nothing for all of them.
+        usual_priorities: The declared priority of each Django task. Its other priorities may have to be discovered.
     """
 
     def __init__(
-        self, ledger: Ledger, handler_routes: Sequence[Route], declared: Mapping[str, str], selected: Collection[str]
+        self,
+        ledger: Ledger,
+        handler_routes: Sequence[Route],
+        declared: Mapping[str, str],
+        selected: Collection[str],
+        usual_priorities: Mapping[str, int] | None = None,
     ) -> None:
         self.ledger = ledger
         self._handler_routes = frozenset(handler_routes)
         self._selected = selected
+        self._django_queues = {handler for handler, _ in handler_routes if is_django_queue(handler)}
+        is_large = usual_priorities is not None and len(usual_priorities) > _MAX_FULLY_DECLARED
+        self._usual_priorities = usual_priorities if usual_priorities and is_large else {}
         self._default_routes = list(handler_routes) if serves(selected, None) else []
-        self._declared = [(route, declared[route[0]]) for route in handler_routes if route[0] in declared]
+        self._declared = {route: declared[route[0]] for route in handler_routes if route[0] in declared}
         self._last_seen: dict[tuple[Route, str], float] = {}
-        """When jobs last waited in each discovered pool, by handler route and pool."""
+        """When jobs last waited in each discovered pool, by handler route and pool. Django's are kept."""
         self.routes = self._build()
         """The routes to claim from. This list is updated in place."""
 
@@ -52,16 +64,19 @@ class PoolRoutes:
 
     def read_waiting(self) -> Sequence[WaitingRoute]:
         """Return the waiting routes, or nothing if they cannot include a pool of this worker. Blocks."""
-        if set(self._selected) == {DEFAULT_POOL} or not self.ledger.peek_sync(pools.any_options):
+        has_only_default = set(self._selected) == {DEFAULT_POOL} and not (self._django_queues or self.has_named_pools)
+        if has_only_default or not self.ledger.peek_sync(pools.any_options):
             return ()
         return self.ledger.read_sync(lambda tx: pools.waiting_routes(tx, 0))
 
     def learn(self, waiting: Iterable[WaitingRoute]) -> bool:
         """Add the pools of the ``waiting`` routes that this worker can run, and return whether any route changed."""
         now, known = time.monotonic(), set(self._last_seen)
-        for _, handler, version, pool, _, _ in waiting:
-            if pool is not None and (handler, version) in self._handler_routes:
-                self._last_seen[(handler, version), pool] = now
+        for _, handler, version, pool, priority, _ in waiting:
+            route = handler, version
+            is_usual = (pool, priority) == (self._declared.get(route), self._usual_priorities.get(handler))
+            if pool is not None and route in self._handler_routes and not is_usual:
+                self._last_seen[route, pool] = math.inf if is_django_queue(pool) else now
         self._last_seen = {key: at for key, at in self._last_seen.items() if now - at < _FORGET_AFTER_S}
         if known == self._last_seen.keys() or (routes := self._build()) == self.routes:
             return False
@@ -71,7 +86,9 @@ class PoolRoutes:
     def _build(self) -> list[Route]:
         return self._default_routes + [
             (route_name(handler, pool, priority), version)
-            for (handler, version), pool in dict.fromkeys([*self._declared, *self._last_seen])
-            if pool != DEFAULT_POOL and serves(self._selected, pool)
+            for (handler, version), pool in dict.fromkeys([*self._declared.items(), *self._last_seen])
+            if pool != DEFAULT_POOL and serves(self._selected, pool, self._django_queues)
             for priority in PRIORITIES
+            if priority == self._usual_priorities.get(handler, priority)
+            or ((handler, version), pool) in self._last_seen
         ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from fnmatch import fnmatchcase
@@ -172,11 +172,19 @@ class WorkerSettings:
         """Whether processes are replaced after ``max_jobs`` jobs or above ``max_memory`` bytes."""
         return self.max_jobs is not None or self.max_memory is not None
 
-    def runs(self, handler: str) -> bool:
-        """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name."""
+    def runs(self, handler: str, django_queues: Collection[str] = ()) -> bool:
+        """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name.
+
+        Args:
+            handler: The handler's name.
+            django_queues: For a Django task, its backend's queues. Unless a pattern matches the task itself, it is
+                selected with any of them.
+        """
         if handler == WEBHOOK and not serves(self.pools, None):
             return False
-        is_included = not self.handlers or any(fnmatchcase(handler, pattern) for pattern in self.handlers)
+        is_included = any(fnmatchcase(handler, pattern) for pattern in self.handlers) or (
+            any(map(self.runs, django_queues)) if django_queues else not self.handlers
+        )
         return is_included and not any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
 
     def for_threads(self) -> WorkerSettings:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain import gates
 from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.pools import handler_names
 from redrive.domain.units import Microseconds
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
@@ -231,15 +232,17 @@ def find_many(tx: Tx, now: int, scopes: Collection[Gate]) -> list[GateView]:
     return [build_view(row, now) for row in map(StoredGate._make, rows) if row.gate in scopes]
 
 
-def gates_for_delivery(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
+def gates_for_delivery(
+    tx: Tx, now: int, handler: str, destination: str, tenant: str, pool: str | None = None
+) -> list[GateView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
-    views = [find(tx, now, gate) for gate in delivery_scopes(tx, handler, destination, tenant)]
+    views = [find(tx, now, gate) for gate in delivery_scopes(tx, handler, destination, tenant, pool)]
     return [scope for scope in views if scope is not None]
 
 
-def delivery_scopes(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
+def delivery_scopes(tx: Tx, handler: str, destination: str, tenant: str, pool: str | None = None) -> list[Gate]:
     """Return all limit scopes that a delivery belongs to."""
-    scopes = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
+    scopes = [Gate(GateKind.ALL), *(Gate(GateKind.HANDLER, name) for name in handler_names(handler, pool))]
     if destination:
         scopes.append(Gate(GateKind.DESTINATION, destination))
     scopes.append(Gate(GateKind.TENANT, tenant))

@@ -19,10 +19,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from redrive._compat import lazy_names
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.pools import handler_names
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.records import PauseView, format_iso
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import pools
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
 
@@ -45,13 +47,16 @@ class ActivePauses:
     pauses: tuple[PauseView, ...] = ()
     credentials: Mapping[str, str] = field(default_factory=dict)
     """Credential scope by destination ID. Empty unless a credential scope is paused."""
+    django_queues: Mapping[str, str] = field(default_factory=dict)
+    """The paused Django queue in which each handler has waiting jobs."""
 
     def for_delivery(self, handler: str, destination: str, tenant: str) -> list[PauseView]:
         """Return the pauses that apply to a delivery."""
         if not self.pauses:
             return []
         credential = self.credentials.get(destination) if has_registered_destinations(handler) else None
-        return [pause for pause in self.pauses if _covers(pause, handler, destination, tenant, credential)]
+        handlers = handler_names(handler, self.django_queues.get(handler))
+        return [pause for pause in self.pauses if _covers(pause, handlers, destination, tenant, credential)]
 
 
 class DeadlineRow(NamedTuple):
@@ -71,6 +76,7 @@ class DeadlineRow(NamedTuple):
     """Time from which the age of the current generation is measured."""
     extended_at: int
     """Time of the last deadline extension for a pause, or 0 if there was none."""
+    pool: str | None = None
 
 
 class DeadlineExtension(NamedTuple):
@@ -105,8 +111,10 @@ def gate_of(pause: PauseView) -> Gate:
     return Gate(GateKind[pause.kind.upper()], pause.name)
 
 
-def _covers(pause: PauseView, handler: str, destination: str, tenant: str, credential: str | None) -> bool:
-    names_by_kind = {"handler": handler, "destination": destination, "tenant": tenant, "credential": credential}
+def _covers(pause: PauseView, handlers: tuple[str, ...], destination: str, tenant: str, credential: str | None) -> bool:
+    if pause.kind == "handler":
+        return pause.name in handlers
+    names_by_kind = {"destination": destination, "tenant": tenant, "credential": credential}
     return pause.kind == "all" or names_by_kind[pause.kind] == pause.name
 
 
@@ -237,13 +245,16 @@ def load_active(tx: Tx, now: int) -> ActivePauses:
     credentials: dict[str, str] = {}
     if any(pause.kind == "credential" for pause in active_pauses):
         credentials = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,))}
-    return ActivePauses(active_pauses, credentials)
+    routes = pools.django_queue_routes(tx, map(gate_of, active_pauses))
+    return ActivePauses(active_pauses, credentials, {route.handler: str(route.pool) for route in routes})
 
 
-def pauses_for_delivery(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
+def pauses_for_delivery(
+    tx: Tx, handler: str, destination: str, tenant: str, pool: str | None = None
+) -> list[PauseView]:
     """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
     pauses: list[PauseView] = []
-    for gate in gates.delivery_scopes(tx, handler, destination, tenant):
+    for gate in gates.delivery_scopes(tx, handler, destination, tenant, pool):
         pauses += [build_view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
     return sorted(pauses, key=lambda pause: pause.number)
 
@@ -272,7 +283,7 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
     spans = [
         (pause.paused_at, pause.over_at)
         for pause in pauses
-        if _covers(pause, row.handler, row.destination, row.tenant, row.credential)
+        if _covers(pause, handler_names(row.handler, row.pool), row.destination, row.tenant, row.credential)
     ]
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at

@@ -16,6 +16,7 @@ from sqlalchemy.sql.operators import custom_op
 
 from redrive.domain import identity
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
+from redrive.domain.pools import is_django_queue
 from redrive.ledger.queries.filters import (
     Clause,
     DeadLetterFilter,
@@ -27,6 +28,7 @@ from redrive.ledger.queries.filters import (
     event_type_clauses,
     exists,
     failure_time,
+    handler_clauses,
     in_doubt,
     index_range,
     intersect_ranges,
@@ -224,7 +226,7 @@ def _plan_search(
         or preferred
         or _choose_access_path(tx, filters, dispositions)
     )
-    if access_path == "live" and filters.handler is not None:
+    if access_path == "live" and filters.handler is not None and not is_django_queue(filters.handler):
         routes = [route for (route,) in tx.rows(sql("routes_unfinished"), (filters.handler,))]
         if not routes:
             return None
@@ -281,11 +283,12 @@ def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> li
     """Translate the filters on a delivery's names and replay, except one that the access path applies."""
     d = delivery.c
     clauses = key_clauses(d.seq, filters)
-    for name in ("tenant", "scope", "destination", "handler"):
+    for name in ("tenant", "scope", "destination"):
         value = getattr(filters, name)
         if value is not None and name != access_path:
-            column = d[name] if name in ("scope", "handler") else unindexed(tx, d[name])
+            column = d[name] if name == "scope" else unindexed(tx, d[name])
             clauses.append(column == value)
+    clauses += handler_clauses(d, filters.handler)
     if filters.redrive is not None:
         clauses.append(was_replayed(filters.redrive, d.seq))
     return clauses
@@ -293,7 +296,7 @@ def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> li
 
 def _find_delivery_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
     """Look up the delivery whose ID derives from the filters' handler, tenant and key, if all three are set."""
-    if filters.handler is None or filters.tenant is None or not filters.key:
+    if filters.handler is None or filters.tenant is None or not filters.key or is_django_queue(filters.handler):
         return None
     raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
     rows = tx.rows(*compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id)))

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from redrive.domain.effect import AMBIGUOUS_FLAGS, AMBIGUOUS_STATUSES, GATEWAY_STATUSES
 from redrive.domain.identity import from_text
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
+from redrive.domain.pools import is_django_queue
 from redrive.errors import InvalidInput
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, LATE_SUCCESS_KINDS
@@ -40,6 +41,16 @@ def equality_clauses(columns: Any, filters: object, names: Sequence[str]) -> lis
     """Return an equality clause for each named filter field that is set."""
     values = [(name, getattr(filters, name)) for name in names]
     return [columns[name] == value for name, value in values if value is not None]
+
+
+def handler_clauses(columns: Any, handler: str | None) -> list[Clause]:
+    """Return the clause for the handler filter. The name of a Django queue also matches the jobs of its pool."""
+    if handler is None:
+        return []
+    clause, options = columns.handler == handler, schema.job_options.c
+    if is_django_queue(handler):
+        clause |= exists(schema.job_options, options.seq == columns.seq, options.pool == handler)
+    return [clause]
 
 
 def event_type_clauses(

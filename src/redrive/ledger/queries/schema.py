@@ -45,6 +45,7 @@ generation: Final = _table("generation", "seq generation policy_version redrive_
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")
 foreign_letter: Final = _table("foreign_letter", "seq parent", "")
 order_member: Final = _table("order_member", "seq key_id", "name")
+job_options: Final = _table("job_options", "seq", "pool")
 worker: Final = _table("worker", "worker", "name")
 dead_letter: Final = _table(
     "dead_letter",

@@ -37,6 +37,7 @@ from redrive.ledger.queries.filters import (
     event_type_clauses,
     exists,
     failure_time,
+    handler_clauses,
     in_doubt,
     index_range,
     intersect_ranges,
@@ -310,9 +311,8 @@ def _dead_clauses(
 ) -> list[Clause]:
     """Build the predicate shared by dead letter lists and counts, given the result of :func:`_candidate_seqs`."""
     dead = dead_letter.c
-    clauses = equality_clauses(
-        dead, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation")
-    )
+    clauses = equality_clauses(dead, filters, ("tenant", "scope", "destination", "cause", "category", "generation"))
+    clauses += handler_clauses(dead, filters.handler)
     if candidates is not None:
         seq_param = sa.bindparam("seqs", candidates, sa.Integer, expanding=True, literal_execute=True)
         clauses.append(dead.seq.in_(seq_param))

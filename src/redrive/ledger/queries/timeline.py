@@ -22,6 +22,7 @@ from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, with_effects
 from redrive.ledger.queries.parents import describe_parent
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, format_iso, format_span, hold_word
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import pools
 from redrive.ledger.tables.history import hold_reason
 from redrive.ledger.tx import Row, Tx
 
@@ -391,7 +392,8 @@ class _Timeline:
         intervals = self._waiting_intervals()
         registered = has_registered_destinations(view.handler)
         destination_rows = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
-        for pause in pauses.pauses_for_delivery(self.tx, view.handler, view.destination, view.tenant):
+        pool = None if registered else pools.pool_of(self.tx, self.seq)
+        for pause in pauses.pauses_for_delivery(self.tx, view.handler, view.destination, view.tenant, pool):
             end = pause.over_at
             overlaps = [
                 (max(start, pause.paused_at), until)

@@ -315,14 +315,14 @@ FROM flow f CROSS JOIN delivery d ON d.seq = f.seq
 LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'webhook'
 
 -- name: due_isolated (postgres)
--- The limit scopes of the due deliveries that need an isolated process. $1 now $2 cap
-SELECT d.handler, d.destination, d.tenant
+-- The limit scopes and the pool of the due deliveries that need an isolated process. $1 now $2 cap
+SELECT d.handler, d.destination, d.tenant, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
 FROM (SELECT seq FROM {schema}.delivery_state
       WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= $1::bigint
       ORDER BY route, available_at, seq LIMIT $2::bigint) s
 CROSS JOIN LATERAL (SELECT handler, destination, tenant FROM {schema}.delivery WHERE seq = s.seq OFFSET 0) d
 
 -- name: due_isolated (sqlite)
-SELECT d.handler, d.destination, d.tenant
+SELECT d.handler, d.destination, d.tenant, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
 FROM delivery_state s INDEXED BY delivery_state_solo CROSS JOIN delivery d ON d.seq = s.seq
 WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.available_at <= ?1 LIMIT ?2

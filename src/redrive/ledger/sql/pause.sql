@@ -131,7 +131,8 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
                   WHERE g.seq = s.seq AND g.generation = s.generation) END,
        coalesce((SELECT max(t.at) FROM {schema}.transition t
                  WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
-                   AND t.generation = s.generation), 0)
+                   AND t.generation = s.generation), 0),
+       (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (
   SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at FROM {schema}.delivery_state s
@@ -153,7 +154,8 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
             ELSE (SELECT g.opened_at FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation) END,
        coalesce((SELECT max(t.at) FROM transition t
                  WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
-                   AND t.generation = s.generation), 0)
+                   AND t.generation = s.generation), 0),
+       (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: age_extend (postgres)

@@ -16,6 +16,10 @@ FROM (
              ELSE (SELECT x.credential FROM destination x
                    WHERE x.destination_id = d.destination AND d.handler = 'webhook') END AS name
     FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each('[0,1,2,3,4]') v
+    UNION ALL
+    SELECT c.key, 1, j.pool
+    FROM json_each(?1) c CROSS JOIN job_options j ON j.seq = c.value CROSS JOIN delivery d ON d.seq = j.seq
+    WHERE j.pool GLOB 'django.*' AND j.pool <> d.handler
   ) w CROSS JOIN gate g ON g.kind = w.kind AND g.name = w.name
 )
 
@@ -65,9 +69,11 @@ CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.deli
 WHERE s.disposition <= 1
   AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= (SELECT {schema}.clock_us()) + 3600000000
   AND s.disposition = 1
-  AND $3::text = CASE $2::smallint WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
-                 ELSE (SELECT x.credential FROM {schema}.destination x
-                       WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+  AND ($3::text = CASE $2::smallint WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
+                  ELSE (SELECT x.credential FROM {schema}.destination x
+                        WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+       OR ($2::smallint = 1 AND starts_with($3::text, 'django.')
+           AND $3::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
 ORDER BY s.seq
 ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0
 
@@ -76,9 +82,10 @@ INSERT OR REPLACE INTO permit (gate, seq, fence, given_away)
 SELECT ?1, s.seq, s.fence, 0
 FROM delivery_state s INDEXED BY delivery_state_leased CROSS JOIN delivery d ON d.seq = s.seq
 WHERE s.disposition = 1
-  AND ?3 = CASE ?2 WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
-           ELSE (SELECT x.credential FROM destination x
-                 WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+  AND (?3 = CASE ?2 WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
+            ELSE (SELECT x.credential FROM destination x
+                  WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+       OR (?2 = 1 AND ?3 GLOB 'django.*' AND ?3 = (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)))
 
 -- name: permits_drop
 -- $1 gate

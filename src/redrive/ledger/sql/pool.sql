@@ -25,6 +25,9 @@ INSERT INTO job_options (seq, pool, options) VALUES (?1, ?2, ?3)
 -- name: job_options_find
 SELECT options FROM {schema}.job_options WHERE seq = $1::bigint
 
+-- name: job_pool
+SELECT pool FROM {schema}.job_options WHERE seq = $1::bigint
+
 -- name: job_options_used
 -- Whether any job has options.
 SELECT max(seq) IS NOT NULL FROM {schema}.job_options
@@ -87,8 +90,8 @@ CROSS JOIN delivery d ON d.seq = head.seq
 SELECT unnest({schema}.pool_routes_1($1::text))
 
 -- name: pool_route_handler (sqlite)
--- The handler of a route with waiting or held deliveries. There is no row for the default pool. ?1 route
-SELECT d.handler FROM job_options o CROSS JOIN delivery d ON d.seq = o.seq
+-- The handler and pool of a route with waiting or held deliveries. There is no row for the default pool. ?1 route
+SELECT d.handler, o.pool FROM job_options o CROSS JOIN delivery d ON d.seq = o.seq
 WHERE o.pool IS NOT NULL AND o.seq = coalesce(
   (SELECT seq FROM delivery_state INDEXED BY delivery_state_fair
    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 LIMIT 1),

@@ -47,7 +47,7 @@ WHERE EXISTS (SELECT FROM {schema}.parked_heads_1(-1, 0, 0, 0, 1))   -- evaluate
            WHEN f.awaits = 0 OR f.check_at <= $2::bigint + $3::bigint THEN false
            WHEN EXISTS (
              SELECT FROM {schema}.delivery d
-             CROSS JOIN LATERAL {schema}.gates_of_1(d.handler, d.destination, d.tenant) g
+             CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
              CROSS JOIN LATERAL {schema}.gate_wait_1(g, $2::bigint, 0) wait
              WHERE d.seq = s.seq AND wait.check_at >= CASE f.awaits WHEN 1 THEN f.check_at ELSE 0 END) THEN false
            ELSE NOT EXISTS (SELECT FROM {schema}.parking_wakeup w WHERE w.target IN (f.flow, f.scope)) END

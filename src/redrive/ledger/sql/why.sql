@@ -218,8 +218,9 @@ SELECT what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2] FROM (
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d
                              WHERE d.seq = s.seq OFFSET 0) d
-  WHERE ($1::text IS NULL OR d.handler = $1::text) AND ($2::text IS NULL OR d.destination = $2::text)
-    AND ($3::text IS NULL OR d.tenant = $3::text)
+  WHERE ($1::text IS NULL OR d.handler = $1::text
+         OR (starts_with($1::text, 'django.') AND $1::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
+    AND ($2::text IS NULL OR d.destination = $2::text) AND ($3::text IS NULL OR d.tenant = $3::text)
 ) AS live GROUP BY what
 
 -- name: why_live (sqlite)
@@ -232,7 +233,9 @@ SELECT what, count(*), min(at), seq FROM (
               WHEN s.available_at > ?4 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN delivery d ON d.seq = s.seq
-  WHERE (?1 IS NULL OR d.handler = ?1) AND (?2 IS NULL OR +d.destination = ?2) AND (?3 IS NULL OR +d.tenant = ?3)
+  WHERE (?1 IS NULL OR d.handler = ?1
+         OR (?1 GLOB 'django.*' AND ?1 = (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)))
+    AND (?2 IS NULL OR +d.destination = ?2) AND (?3 IS NULL OR +d.tenant = ?3)
 ) GROUP BY what
 
 -- name: why_newest_destination (postgres)

@@ -11,6 +11,7 @@ from redrive.domain.delivery import DepthLimitRejection, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.gates import Gate, GateKind, WhenFull
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.pools import handler_names
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import admission
@@ -78,7 +79,7 @@ def _queues(tx: Tx, item: NewDelivery) -> Iterator[_Queue]:
     if item.hold == HoldReason.DESTINATION_DISABLED and tx.rows(sql("is_customer_endpoint"), (item.destination,))[0][0]:
         return
     yield _Queue(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
-    yield _Queue(Gate(GateKind.HANDLER, item.handler), item.handler)
+    yield from (_Queue(Gate(GateKind.HANDLER, name), name) for name in handler_names(item.handler, item.pool))
 
 
 def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
@@ -90,13 +91,13 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
     kind = queue.gate.kind
     versions = admission.versions_of(item.envelope_version)
     share = identity.compute_share_id(item.tenant)
-    pool_routes = () if kind is GateKind.TENANT else pools.pool_route_ids(tx, item.handler)
+    pool_routes = () if kind is GateKind.TENANT else pools.pool_route_ids(tx, queue.handler)
     queries: Iterable[tuple[str, tuple[int, ...]]]
     if kind is GateKind.TENANT:
         queries = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
         queries = chain(queries, _webhooks_aside(tx, item.tenant))
     elif kind is GateKind.HANDLER:
-        routes = (*(identity.compute_route_id(item.handler, version) for version in versions), *pool_routes)
+        routes = (*(identity.compute_route_id(queue.handler, version) for version in versions), *pool_routes)
         queries = (("waiting_route", (route,)) for route in routes)
         if item.handler == WEBHOOK:
             queries = chain(queries, _webhooks_aside(tx, None))

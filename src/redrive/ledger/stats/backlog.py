@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, to_text
+from redrive.domain.pools import handler_names
 from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
@@ -79,7 +80,8 @@ class BacklogGroup(NamedTuple):
     @property
     def scopes(self) -> list[Gate]:
         """The limit scopes that the deliveries belong to."""
-        scopes = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, self.handler), Gate(GateKind.TENANT, self.tenant)]
+        handlers = (Gate(GateKind.HANDLER, name) for name in handler_names(self.handler, self.pool))
+        scopes = [Gate(GateKind.ALL), *handlers, Gate(GateKind.TENANT, self.tenant)]
         if self.destination:
             scopes.append(Gate(GateKind.DESTINATION, self.destination))
         if self.credential:

@@ -9,10 +9,12 @@ from typing import Final
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.identity import compute_route_id
+from redrive.domain.pools import handler_names
 from redrive.ledger.limits import gates
 from redrive.ledger.records import Count
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.throttled import MAX_FLOWS, reopens_at
+from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
 _KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT, GateKind.CREDENTIAL)
@@ -55,7 +57,8 @@ def is_isolated_work_paused(tx: Tx, now: int, handlers: Collection[str]) -> bool
     rows = tx.rows(sql("due_isolated"), (now, _MAX_ISOLATED))
     flows = [
         {Gate(GateKind.ALL), *(Gate(kind, name) for kind, name in zip(_KINDS, (handler, *names), strict=False) if name)}
-        for handler, *names in set(rows)
+        | {Gate(GateKind.HANDLER, name) for name in handler_names(handler, pool)}
+        for handler, *names, pool in set(rows)
         if handler in handlers
     ]
     if not flows or len(rows) == _MAX_ISOLATED:
@@ -79,9 +82,11 @@ def _count_startable(
     queries, each remaining flow counts as one delivery.
     """
     admitted: list[tuple[int, int]] = []
+    queues = {entry.route_id: entry.pool for entry in pools.django_queue_routes(tx, capacity)}
 
-    def limited_scopes(names: list[str | None]) -> tuple[Gate, ...]:
-        scopes = (Gate(kind, name) for kind, name in zip(_KINDS, names, strict=True) if name)
+    def limited_scopes(route: int, names: list[str | None]) -> tuple[Gate, ...]:
+        pairs = [*zip(_KINDS, names, strict=True), (GateKind.HANDLER, queues.get(route))]
+        scopes = (Gate(kind, name) for kind, name in pairs if name)
         return (Gate(GateKind.ALL), *(scope for scope in scopes if scope in capacity))
 
     def admit(scopes: tuple[Gate, ...], count: int, due_at: int) -> None:
@@ -94,7 +99,7 @@ def _count_startable(
     flows_by_scopes = defaultdict(list)
     for route, lane, share, flow, is_due, *names in flows:
         if is_due and includes(route):
-            flows_by_scopes[limited_scopes(names)].append((route, lane, share, flow))
+            flows_by_scopes[limited_scopes(route, names)].append((route, lane, share, flow))
     for scopes, members in flows_by_scopes.items():
         if free_capacity := min(capacity[scope] for scope in scopes):
             queries_left -= 1
@@ -106,7 +111,7 @@ def _count_startable(
     staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
     for route, count, due_at, *names in staged_rows:
         if includes(route):
-            admit(limited_scopes(names), count, due_at)
+            admit(limited_scopes(route, names), count, due_at)
     truncated = queries_left < 0 or len(flows) > MAX_FLOWS or sum(row[1] for row in staged_rows) > MAX_FLOWS
     if truncated and not admitted:
         admit((Gate(GateKind.ALL),), 1, 0)

@@ -16,6 +16,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
 MAX_FLOWS: Final = 10_000
@@ -63,14 +64,16 @@ def due_work(
     staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
     truncated = len(flows) > MAX_FLOWS or sum(count for _, count, *_ in staged_rows) > MAX_FLOWS
     free, blocked, opens_at = _Part(), _Part(), FOREVER
+    queues = pools.django_queue_routes(tx, closed)
+    closed_routes = {entry.route_id: closed[Gate(GateKind.HANDLER, str(entry.pool))] for entry in queues}
     for route, lane, share, flow, is_due, *names in flows:
         if is_due and mine(route):
-            until = _closed_until(closed, *names)
+            until = max(_closed_until(closed, *names), closed_routes.get(route, 0))
             (blocked if until else free).flows.append((route, lane, share, flow))
             opens_at = min(opens_at, until or FOREVER)
     for route, count, since, *names in staged_rows:
         if mine(route):
-            until = _closed_until(closed, *names)
+            until = max(_closed_until(closed, *names), closed_routes.get(route, 0))
             (blocked if until else free).add(count, since)
             opens_at = min(opens_at, until or FOREVER)
     for part in (free, blocked):

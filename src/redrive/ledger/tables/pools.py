@@ -8,10 +8,11 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import NewDelivery
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import ALERT
 from redrive.domain.identity import compute_route_id
 from redrive.domain.job_options import encode_options
-from redrive.domain.pools import DEFAULT_POOL, Route, route_name, serves
+from redrive.domain.pools import DEFAULT_POOL, Route, handler_names, is_django_queue, route_name, serves
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
@@ -46,6 +47,11 @@ def stored_options(tx: Tx, seq: int) -> str | None:
     return next((options for (options,) in tx.rows(sql("job_options_find"), (seq,))), None)
 
 
+def pool_of(tx: Tx, seq: int) -> str | None:
+    """Return a job's pool, or None for the default pool."""
+    return next((pool for (pool,) in tx.rows(sql("job_pool"), (seq,))), None)
+
+
 def any_options(tx: Tx) -> bool:
     """Return whether any job has options. If none has, there are no named pools."""
     return bool(tx.rows(sql("job_options_used"))[0][0])
@@ -57,12 +63,23 @@ def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
     return list(map(WaitingRoute._make, tx.rows(sql("pool_waiting_routes"), (now, _MAX_ROUTES))))
 
 
+def django_queue_routes(tx: Tx, scopes: Iterable[Gate]) -> list[WaitingRoute]:
+    """Return the waiting routes of the Django queues among ``scopes``. Without such a scope, there is no query."""
+    queues = {gate.name for gate in scopes if gate.kind is GateKind.HANDLER and is_django_queue(gate.name)}
+    return [route for route in waiting_routes(tx, 0) if route.pool in queues] if queues else []
+
+
 def pool_route_ids(tx: Tx, handler: str) -> set[int]:
     """Return the IDs of the routes through which a handler's jobs wait in named pools, even if all are held."""
     if tx.dialect == "postgres":
         return {route_id for (route_id,) in tx.rows(sql("pool_handler_routes"), (handler,))}
     route_ids = tx.rows(sql("waiting_routes")) if any_options(tx) else ()
-    return {route_id for (route_id,) in route_ids if tx.rows(sql("pool_route_handler"), (route_id,)) == [(handler,)]}
+    return {
+        route_id
+        for (route_id,) in route_ids
+        for name, pool in tx.rows(sql("pool_route_handler"), (route_id,))
+        if handler in handler_names(name, pool)
+    }
 
 
 def ready_tenants(tx: Tx, routes: Iterable[Route], limit: int) -> set[str]:
@@ -76,13 +93,26 @@ def parse_worker_pools(text: str | None) -> tuple[str, ...]:
     return (DEFAULT_POOL,) if text is None else tuple(json.loads(text))
 
 
+class _WorkerSelection(NamedTuple):
+    routes: set[Route]
+    pools: tuple[str, ...]
+    django_queues: set[str]
+
+    @classmethod
+    def parse(cls, routes_json: str, pools_json: str | None) -> _WorkerSelection:
+        routes = {(handler, version) for handler, version in json.loads(routes_json)}
+        return cls(routes, parse_worker_pools(pools_json), {name for name, _ in routes if is_django_queue(name)})
+
+    def serves(self, pool: str | None) -> bool:
+        return serves(self.pools, pool, self.django_queues)
+
+
 class Coverage:
     """The handlers and pools that live workers run."""
 
     def __init__(self, tx: Tx, now: int) -> None:
         self._workers = [
-            (set(map(tuple, json.loads(routes))), parse_worker_pools(pools))
-            for routes, pools in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
+            _WorkerSelection.parse(*row) for row in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
         ]
 
     @property
@@ -92,19 +122,21 @@ class Coverage:
 
     def routes_in(self, pool: str | None) -> set[Route]:
         """Return the handlers and envelope versions that live workers run in a pool. None is the default pool."""
-        return {route for routes, pools in self._workers if serves(pools, pool) for route in routes}
+        return {route for worker in self._workers if worker.serves(pool) for route in worker.routes}
 
     def unserved_pool(self, handler: str, envelope_version: int, pool: str | None) -> str | None:
         """Return the pool that needs a worker for such a job, or None if there is one or the pool is not the problem.
 
         The default pool is returned only if workers run other pools instead of it.
         """
-        selections = [pools for routes, pools in self._workers if (handler, envelope_version) in routes]
-        if handler == ALERT or any(serves(selected, pool) for selected in selections):
+        capable = [worker for worker in self._workers if (handler, envelope_version) in worker.routes]
+        if handler == ALERT or any(worker.serves(pool) for worker in capable):
             return None
-        if pool is None and self._workers and not any(serves(pools, None) for _, pools in self._workers):
+        if pool is None and self._workers and not any(worker.serves(None) for worker in self._workers):
             return DEFAULT_POOL
-        return pool or (DEFAULT_POOL if selections else None)
+        if is_django_queue(pool) and (not self._workers or any(worker.serves(pool) for worker in self._workers)):
+            return None  # the task was not imported, or there is no worker at all
+        return pool or (DEFAULT_POOL if capable else None)
 
 
 def served_route_ids(tx: Tx, now: int) -> set[int]:

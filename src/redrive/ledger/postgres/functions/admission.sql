@@ -36,7 +36,8 @@ DECLARE
 BEGIN
   FOR line IN
     WITH new AS MATERIALIZED (
-      SELECT u.call, u.seq, u.o, s.route, s.flow, s.share, d.handler, d.destination, d.tenant, d.envelope_version,
+      SELECT u.call, u.seq, u.o, s.route, s.flow, s.share, s.priority,
+             d.handler, d.destination, d.tenant, d.envelope_version,
              s.hold = 1 AND (SELECT true FROM {schema}.managed_endpoint e
                              WHERE e.destination_id = d.destination) IS TRUE AS endpoint_disabled
       FROM unnest(of_seqs, of_calls) WITH ORDINALITY u (seq, call, o)
@@ -47,14 +48,19 @@ BEGIN
       CROSS JOIN LATERAL (VALUES (1::smallint, n.handler), (2::smallint, n.destination), (3::smallint, n.tenant))
                          v (kind, name)
       WHERE v.kind = 2 OR NOT n.endpoint_disabled
+      UNION ALL   -- a job's Django queue, which only its route shows until its options are stored
+      SELECT n.*, g.kind, g.name FROM {schema}.gate g
+      JOIN new n ON n.route = {schema}.route_of(n.handler || '@' || g.name || '/' || n.priority, n.envelope_version)
+      WHERE g.kind = 1 AND starts_with(g.name, 'django.') AND g.max_waiting IS NOT NULL AND g.name <> n.handler
     )
     SELECT g.kind::int AS kind, g.name, g.max_waiting, g.when_full, count(*) AS own, max(a.envelope_version) AS version,
-           min(a.handler) AS handler, min(a.destination) AS destination, min(a.tenant) AS tenant, min(a.share) AS share,
+           CASE WHEN g.kind = 1 THEN g.name ELSE min(a.handler) END AS handler,
+           min(a.destination) AS destination, min(a.tenant) AS tenant, min(a.share) AS share,
            array_agg(DISTINCT a.route) AS routes,
            array_agg(a.seq ORDER BY a.o) AS seqs, array_agg(a.call ORDER BY a.o) AS calls
     FROM at a JOIN {schema}.gate g ON g.kind = a.at_kind AND g.name = a.at_name AND g.max_waiting IS NOT NULL
     GROUP BY g.kind, g.name, g.max_waiting, g.when_full,
-             CASE WHEN g.kind <> 3 THEN a.handler END, CASE WHEN g.kind <> 1 THEN a.tenant END
+             CASE WHEN g.kind = 2 THEN a.handler END, CASE WHEN g.kind <> 1 THEN a.tenant END
     ORDER BY g.kind DESC, g.name, min(a.o)
   LOOP
     before := {schema}.waiting_1(

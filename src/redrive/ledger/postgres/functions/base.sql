@@ -273,7 +273,7 @@ BEGIN
         OR (SELECT min(f.scope) FROM {schema}.parked_flow f) IS NOT NULL THEN
     INSERT INTO {schema}.parking_wakeup (target)
     SELECT {schema}.scope_key(g.kind, g.name)
-    FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_1(d.handler, d.destination, d.tenant) g
+    FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
     WHERE d.seq = NEW.seq AND g.concurrency IS NOT NULL
       AND (current_setting('transaction_isolation') <> 'read committed'
            OR (SELECT true FROM {schema}.parked_flow f WHERE f.scope = {schema}.scope_key(g.kind, g.name) LIMIT 1))

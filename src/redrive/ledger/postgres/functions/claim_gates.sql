@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION {schema}.gates_key() RETURNS bigint LANGUAGE sql IMMU
   SELECT hashtextextended('redrive gates of {schema}', 0)
 $$;
 
--- Return all limit scopes of a delivery. The function has no SET clause so that the planner can inline it.
+-- Return the limit scopes with a delivery's names. The function has no SET clause so that the planner can inline it.
 CREATE OR REPLACE FUNCTION {schema}.gates_of_1(of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
@@ -17,6 +17,19 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
                                 AND (SELECT min(x.name) FROM {schema}.gate x WHERE x.kind = 4) IS NOT NULL))) v (kind, name)
   JOIN {schema}.gate g ON g.kind = v.kind AND g.name = v.name
 $$;
+
+-- Return all limit scopes of a delivery, which include that of its Django queue: see domain/pools.py.
+CREATE OR REPLACE FUNCTION {schema}.gates_of_2(of_seq bigint, of_handler text, of_destination text, of_tenant text)
+RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
+  SELECT g.* FROM {schema}.gates_of_1(of_handler, of_destination, of_tenant) g
+  UNION ALL
+  SELECT g.* FROM {schema}.gate g
+  WHERE (SELECT x.name FROM {schema}.gate x   -- evaluated once, and usually null
+         WHERE x.kind = 1 AND starts_with(x.name, 'django.') LIMIT 1) IS NOT NULL
+    AND g.kind = 1 AND g.name = (SELECT o.pool FROM {schema}.job_options o
+                                 WHERE o.seq = of_seq AND starts_with(o.pool, 'django.') AND o.pool <> of_handler)
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.gates_of_2 TO PUBLIC;   -- see claim_parking.sql
 
 -- Return each flow's limits, tenant weight and state, based on its first delivery. The states are:
 --
@@ -61,15 +74,15 @@ BEGIN
                                                             AND s.disposition + 0 = 1) END))
              AS opens_at
     FROM (
-      SELECT d.handler, d.destination, d.tenant
+      SELECT d.seq, d.handler, d.destination, d.tenant
       FROM (SELECT s.seq FROM {schema}.delivery_state s
             WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = of_route AND s.lane = of_lane
               AND s.share = c.share AND s.flow BETWEEN c.flow AND c.flow AND NOT solo
             ORDER BY s.flow, s.priority, s.available_at, s.seq LIMIT 1) s
       JOIN {schema}.delivery d ON d.seq = s.seq
       UNION ALL
-      SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo
-    ) d LEFT JOIN LATERAL {schema}.gates_of_1(d.handler, d.destination, d.tenant) g ON true
+      SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo
+    ) d LEFT JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g ON true
   ) x ON true;
 END
 $$;

@@ -106,7 +106,8 @@ DECLARE
   g    {schema}.gate;
   wait record;
 BEGIN
-  FOR g IN SELECT x.* FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_1(d.handler, d.destination, d.tenant) x
+  FOR g IN SELECT x.* FROM {schema}.delivery d
+           CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) x
            WHERE d.seq = of_seq LOOP
     wait := {schema}.gate_wait_1(g, now_us, {schema}.min_parking_us_1());
     CONTINUE WHEN wait.awaits IS NULL OR wait.check_at <= check_at;

@@ -24,7 +24,9 @@ BEGIN
         ORDER BY s.route, s.share LIMIT 1) n
     )
     SELECT r.route FROM (SELECT * FROM ready UNION ALL SELECT * FROM aside) r
-    WHERE (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = r.seq) IS NOT NULL
-      AND (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = r.seq) = of_handler);
+    CROSS JOIN LATERAL (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = r.seq OFFSET 0) o
+    WHERE o.pool IS NOT NULL
+      AND ((SELECT d.handler FROM {schema}.delivery d WHERE d.seq = r.seq) = of_handler
+           OR (o.pool = of_handler AND starts_with(of_handler, 'django.'))));
 END
 $$;
