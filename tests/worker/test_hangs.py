@@ -21,10 +21,14 @@ from tests.support.mechanism_rig import new_queue
 from tests.support.worker_time import freeze_monotonic
 
 from redrive import Context, Redrive
+from redrive.alerts import duty as alert_duty
+from redrive.alerts import tracking
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hangs import assess
 from redrive.domain.histogram import build_histogram
 from redrive.domain.units import SECOND
+from redrive.insight.health import causes
+from redrive.ledger.tables.stuck import read_reports
 from redrive.testing import Sandbox
 from redrive.worker import hang_monitor, stuck
 from redrive.worker.settings import WorkerSettings
@@ -222,6 +226,74 @@ def test_handler_that_blocks_the_event_loop_is_named_and_interrupted(rig: HangRi
 
     rig.run(scenario)
     assert sorted(attempt_outcomes(rig.app, job.delivery_id) for job in jobs[1:]) == [[], [], [INTERRUPTED]]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("worker-blocked-loop")
+@pytest.mark.parametrize("manner", ["waits", "computes", "yields_rarely"])
+def test_blocked_event_loop_is_an_incident_that_names_its_task_and_sends_its_alert(
+    rig: HangRig, manner: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tracking, "_OPEN_AFTER_US", 0)
+    monkeypatch.setattr(alert_duty, "_SURVEY_INTERVAL_S", 0)
+    monkeypatch.setattr(causes, "BEHIND_HANG_US", 0)
+    notices: list[Any] = []
+    rig.app.handler("page")(lambda context, notice: notices.append(notice))
+    rig.app.alerts = "page"
+
+    @rig.app.handler("freezes", timeout="1h")
+    async def freezes(context: Context, payload: Any) -> None:
+        rig.started.append(context.delivery_id)
+        while not rig.release.wait(0 if manner == "computes" else 0.5):
+            if manner == "yields_rarely":
+                await asyncio.sleep(0)
+
+    rig.app.enqueue("freezes", key=1)
+
+    def scenario() -> None:
+        until(lambda: rig.started)
+        rig.age_until(lambda: rig.stalled() == {"freezes": "freezes"})
+        rig.app.enqueue("other", key=1, delay=0.001)
+        (notice,) = until(lambda: notices)
+        assert (notice["code"], notice["status"]) == ("hanging", "opened")
+        assert "test_hangs.py" in notice["summary"]
+        assert {blocker.name for blocker in rig.app.insight.health().problems} == {"freezes"}
+
+    rig.run(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.promise("worker-blocked-loop")
+def test_busy_loop_is_an_incident_only_while_it_keeps_other_work_waiting(
+    rig: HangRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(causes, "BEHIND_HANG_US", 0)
+    monkeypatch.setattr(hang_monitor, "_BUSY_CPU_SHARE", 0)  # a busy machine may leave the thread no time
+    app = rig.app
+    app.worker_settings = WorkerSettings(slots=1)
+
+    @app.handler("spins")
+    def spins(context: Context, payload: Any) -> None:
+        for _ in itertools.takewhile(lambda _: not rig.release.is_set(), itertools.count()):
+            pass
+
+    def is_reported() -> bool:
+        attempts = app.ledger.read_sync(lambda tx: read_reports(tx, app.ledger.estimate())).attempts
+        return [attempt.activity for attempt in attempts] == ["looping"]
+
+    def scenario() -> None:
+        rig.age_until(is_reported)
+        assert app.insight.health().blockers == ()
+        other = app.enqueue("other", key=1)
+        (blocker,) = until(lambda: app.insight.health().blockers)
+        assert (blocker.code, blocker.severity, blocker.name) == ("hanging", "incident", "spins")
+        assert "--include-active" in str(blocker.command)
+        assert (rig.interrupt("spins"), len(rig.interrupt("spins", include_active=True))) == ((), 1)
+        until(lambda: rig.is_delivered(other))
+
+    for key in range(2):
+        app.enqueue("spins", key=key)
+    rig.run(scenario)
 
 
 @pytest.mark.slow

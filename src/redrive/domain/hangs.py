@@ -28,6 +28,15 @@ class AttemptActivity(enum.StrEnum):
     """It has been stalled for 15 minutes, or for far longer than its handler has ever run."""
     PAST_TIMEOUT = "past_timeout"
     """It is still running after its timeout."""
+    BLOCKING = "blocking"
+    """It keeps its worker's event loop from running anything else, by waiting or by computing."""
+    LOOPING = "looping"
+    """It is active, but has only repeated the same lines for longer than its handler usually runs."""
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether the attempt seems hung. A loop may well be making progress."""
+        return self not in (AttemptActivity.ACTIVE, AttemptActivity.LOOPING)
 
 
 class AttemptSample(NamedTuple):
@@ -42,9 +51,14 @@ class AttemptSample(NamedTuple):
     """The encoded live stack."""
 
 
-def assess(running_s: float, idle_s: float, history: Mapping[int, int]) -> AttemptActivity:
-    """Assess an attempt without a timeout, given the histogram of its handler's durations."""
-    if idle_s < STALL_S or running_s * 1e6 <= 2 * (quantile_us(history, 0.95) or 0):
+def assess(running_s: float, idle_s: float, history: Mapping[int, int], looping_s: float = 0.0) -> AttemptActivity:
+    """Assess an attempt without a timeout, given the histogram of its handler's durations.
+
+    ``looping_s`` is the time for which it has kept a processor busy without reaching a new line or reporting progress.
+    """
+    if max(idle_s, looping_s) < STALL_S or running_s * 1e6 <= 2 * (quantile_us(history, 0.95) or 0):
         return AttemptActivity.ACTIVE
+    if idle_s < STALL_S:
+        return AttemptActivity.LOOPING
     is_exceptional = sum(history.values()) >= _MIN_HISTORY and idle_s * 1e6 > 10 * (quantile_us(history, 1.0) or 0)
     return AttemptActivity.HUNG if is_exceptional or idle_s >= CERTAIN_S else AttemptActivity.STALLED

@@ -12,8 +12,8 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.hangs import AttemptActivity
 from redrive.domain.identity import to_text
+from redrive.domain.pools import is_django_queue
 from redrive.domain.stack import StackFrame, decode_stack
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict
@@ -23,6 +23,7 @@ from redrive.ledger.limits import pauses
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.pools import pool_of
 from redrive.ledger.tables.stuck import ReportedAttempt, read_reports
 from redrive.ledger.tx import Tx
 
@@ -72,9 +73,14 @@ class Hangs:
         """
         tenants, estimate = lookup.resolve_tenants(actor, tenant), self._ledger.estimate()
         groups: dict[tuple[str, bool, str | None], list[ReportedAttempt]] = defaultdict(list)
-        for attempt in self._ledger.read_sync(lambda tx: read_reports(tx, ledger_now(tx, estimate))).attempts:
-            if handler in (None, attempt.handler) and (tenants is None or attempt.tenant in tenants):
-                groups[attempt.handler, attempt.activity is not AttemptActivity.ACTIVE, attempt.stack].append(attempt)
+
+        def query(tx: Tx) -> list[ReportedAttempt]:
+            attempts = read_reports(tx, ledger_now(tx, estimate)).attempts
+            return [attempt for attempt in attempts if handler is None or _has_handler(tx, attempt, handler)]
+
+        for attempt in self._ledger.read_sync(query):
+            if tenants is None or attempt.tenant in tenants:
+                groups[attempt.handler, attempt.activity.is_stalled, attempt.stack].append(attempt)
         stacks = [
             LiveStack(
                 handler=name,
@@ -119,8 +125,10 @@ class Hangs:
 
         def write(tx: Tx, now: int) -> Interruption:
             reports = read_reports(tx, now)
-            running = [item for item in reports.attempts if item.handler == handler and owner in (None, item.tenant)]
-            selected = [item for item in running if include_active or item.activity is not AttemptActivity.ACTIVE]
+            running = [
+                item for item in reports.attempts if owner in (None, item.tenant) and _has_handler(tx, item, handler)
+            ]
+            selected = [item for item in running if include_active or item.activity.is_stalled]
             on_old_workers = reports.undescribed[handler] if owner is None else 0
             ended = [
                 to_text("dlv", attempt.delivery_id)
@@ -143,3 +151,7 @@ class Hangs:
             )
 
         return self._ledger.transact_sync(write, "operator")
+
+
+def _has_handler(tx: Tx, attempt: ReportedAttempt, handler: str) -> bool:
+    return attempt.handler == handler or (is_django_queue(handler) and pool_of(tx, attempt.seq) == handler)

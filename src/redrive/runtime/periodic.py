@@ -128,12 +128,27 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
     # A sandbox keeps every delivery for the test's assertions.
     if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
         yield _Retention(app)
-    if app.alerts is not None and not app.is_sandboxed and DutyKind.ALERTS.roles & host.roles:
-        from redrive.alerts.duty import AlertDuty
+    if DutyKind.ALERTS.roles & host.roles and (create_alert_duty := _alert_duty_factory(app)):
+        yield create_alert_duty()
 
-        target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
-        receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
-        yield AlertDuty(app.ledger, receiver, app.random)
+
+def alert_standby(app: Application) -> Callable[[], None]:
+    """Return a function that sends the application's due alerts in the background, without the worker's event loop."""
+    if (create_alert_duty := _alert_duty_factory(app)) is None:
+        return lambda: None
+    from redrive.alerts.standby import AlertStandby
+
+    return AlertStandby(create_alert_duty).request_run
+
+
+def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
+    if app.alerts is None or app.is_sandboxed:
+        return None
+    from redrive.alerts.duty import AlertDuty
+
+    target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
+    receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
+    return partial(AlertDuty, app.ledger, receiver, app.random)
 
 
 def _expire_leftover_archives(app: Application, stop: threading.Event) -> bool:

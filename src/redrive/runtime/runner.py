@@ -38,7 +38,7 @@ from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.job_process import inherited_channel, serve
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
 from redrive.runtime.periodic import SCHEDULE_INTERVAL_S as SCHEDULE_INTERVAL_S
-from redrive.runtime.periodic import DutyHost, create_duties
+from redrive.runtime.periodic import DutyHost, alert_standby, create_duties
 from redrive.runtime.periodic import create_scheduler as create_scheduler
 from redrive.runtime.probe_reports import ProbeReporter, longest_handler_s
 from redrive.runtime.recycling import create_recycler, without_start_delay
@@ -222,6 +222,7 @@ async def _work(
             more=consumers.has_more,
             prepare=prepare,
             on_recorded=lambda: duties.on_outcomes(),
+            on_blocked=alert_standby(app),
             pools=pools,
             webhook_slots=webhook_slots,
             siblings=siblings,

@@ -87,6 +87,7 @@ class Worker:
         pools: The routes of the worker's pools. Without it, the worker runs only the default pool.
         recycler: Decides when the worker stops claiming, to return once its attempts have finished.
         hang_ledger: The ledger to which long-running attempts are reported. Without it, they are not sampled.
+        on_blocked: Called in another thread, about once a second, while a job blocks the event loop.
     """
 
     def __init__(
@@ -115,7 +116,9 @@ class Worker:
         pools: PoolRoutes | None = None,
         recycler: Recycler | None = None,
         hang_ledger: Ledger | None = None,
+        on_blocked: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_blocked = None if solo else on_blocked
         self._hang_ledger = hang_ledger
         self._recycler = recycler
         self._ledger = ledger
@@ -283,7 +286,7 @@ class Worker:
             try:
                 if self._hang_ledger is not None and self._slots.stuck.jobs:
                     hang_monitor = HangMonitor(
-                        self._hang_ledger, self._slots, lambda: self.number, self._on_interrupted
+                        self._hang_ledger, self._slots, lambda: self.number, self._on_interrupted, self._on_blocked
                     )
                 await asyncio.wait({self._claim_task})
             finally:

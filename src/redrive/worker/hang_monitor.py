@@ -30,7 +30,7 @@ from redrive.process.thread_handle import ThreadHandle
 from redrive.process.threads import JobCall, start_thread
 from redrive.worker.failures import FailureStreak
 from redrive.worker.interruption import Interrupter
-from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
+from redrive.worker.live_stack import StackSample, calls_by_guard, runs_on_loop, sample_attempt
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.slots import Slots
 from redrive.worker.stuck import running_s
@@ -48,6 +48,10 @@ _REPORT_TICKS: Final = 5
 """Ticks between reports while no attempt's assessment changes."""
 _BLOCKED_TICKS: Final = 10
 """Ticks without a response after which the event loop explains the inactivity of the attempts that wait for it."""
+_BLOCKING_TICKS: Final = 10
+"""Ticks by which those in which an attempt held an unresponsive event loop must outnumber the others."""
+_BUSY_CPU_SHARE: Final = 0.02
+"""The share of a processor that counts as busy. Threads that compete for the GIL divide one between them."""
 _IDLE_CPU_SHARE: Final = 0.005
 _WAKE_UP_CPU_S: Final = 0.001
 _HISTORY_CACHE_S: Final = 60.0
@@ -56,12 +60,15 @@ _log = logging.getLogger("redrive.worker")
 
 @dataclass(slots=True)
 class _Observation:
-    """The samples of one attempt. ``sampled_s`` and ``active_s`` count from its start."""
+    """The samples of one attempt. The fields that end in ``_s`` count from its start."""
 
     sample: StackSample | None = None
     sampled_at: float = 0.0
     sampled_s: float = 0.0
     active_s: float = 0.0
+    advanced_s: float = 0.0
+    """When it last reached a new line, reported progress or left the processor idle."""
+    blocking_ticks: int = 0
     known_lines: set[int] = field(default_factory=set)
     """A loop that only revisits these lines does not advance."""
     logged: bool = False
@@ -69,14 +76,14 @@ class _Observation:
     def add(self, sample: StackSample | None, age_s: float) -> None:
         """Record a sample. None, from a child process that is too busy to respond, counts as activity."""
         previous, now = self.sample, time.monotonic()
-        if (
-            sample is None
-            or previous is None
-            or sample.lines not in self.known_lines
-            or sample.variables != previous.variables
-            or sample.cpu_s - previous.cpu_s > _WAKE_UP_CPU_S + _IDLE_CPU_SHARE * (now - self.sampled_at)
-        ):
-            self.active_s = age_s
+        if sample is None or previous is None or sample.lines not in self.known_lines:
+            self.active_s = self.advanced_s = age_s
+        else:
+            cpu_s, elapsed_s = sample.cpu_s - previous.cpu_s, now - self.sampled_at
+            if sample.variables != previous.variables or cpu_s > _WAKE_UP_CPU_S + _IDLE_CPU_SHARE * elapsed_s:
+                self.active_s = age_s
+            if sample.progress_reports != previous.progress_reports or cpu_s < _BUSY_CPU_SHARE * elapsed_s:
+                self.advanced_s = age_s
         if sample is not None:
             if len(self.known_lines) >= _MAX_KNOWN_LINES:
                 self.known_lines.clear()
@@ -88,11 +95,19 @@ class HangMonitor:
     """Watches the attempts in ``slots`` until :meth:`stop`. Create and stop it in the event loop's thread.
 
     ``worker`` returns the worker's ID. ``on_interrupted`` is called in the event loop once slots have been freed.
+    ``on_blocked`` is called in the monitor's thread at each tick while an attempt blocks the loop. Without it, the loop
+    serves only one attempt, which may block it.
     """
 
     def __init__(
-        self, ledger: Ledger, slots: Slots, worker: Callable[[], int], on_interrupted: Callable[[], None]
+        self,
+        ledger: Ledger,
+        slots: Slots,
+        worker: Callable[[], int],
+        on_interrupted: Callable[[], None],
+        on_blocked: Callable[[], None] | None = None,
     ) -> None:
+        self._on_blocked = on_blocked
         self._ledger = ledger
         self._slots = slots
         self._jobs = slots.stuck.jobs
@@ -139,10 +154,21 @@ class HangMonitor:
         self._interrupter.run_once(is_loop_blocked=self._unanswered_pings > 0)
         self._slots.stuck.set_abandoned(self._interrupter.counts())
         if self._observations:
+            self._count_blocking_ticks()
             self._unanswered_pings += 1
             self._loop.call_soon_threadsafe(self._on_ping)
             self._sample_due()
         self._report([sample for item in self._observations.items() if (sample := self._assess(*item))])
+        if self._on_blocked is not None and AttemptActivity.BLOCKING in self._reported.values():
+            self._on_blocked()
+
+    def _count_blocking_ticks(self) -> None:
+        """Find the attempt that holds the event loop. One that yields only every few seconds blocks it too."""
+        is_late = self._unanswered_pings > 0 and self._on_blocked is not None
+        for entry, observation in self._observations.items():
+            is_blocking = is_late and entry.task is not None and runs_on_loop(entry.task)
+            ticks = observation.blocking_ticks + (1 if is_blocking else -1)
+            observation.blocking_ticks = min(max(ticks, 0), _BLOCKING_TICKS * 3 // 2)
 
     def _on_ping(self) -> None:
         self._unanswered_pings = 0
@@ -170,24 +196,28 @@ class HangMonitor:
         """Return the report of an attempt, or None if it is too young for one. Log it when it first stalls."""
         handler, sample, age_s = entry.lease.handler, observation.sample, observation.sampled_s
         activity, idle_s = AttemptActivity.ACTIVE, age_s - observation.active_s
-        awaits_loop = sample is None or sample.awaits_loop
-        if entry in self._slots.stuck.entries or (not awaits_loop and self._slots.stuck.is_past_timeout(entry)):
+        awaits_loop, looping_s = sample is None or sample.awaits_loop, age_s - observation.advanced_s
+        has_timeout = self._jobs[handler].timeout_of(entry.lease) is not None
+        if observation.blocking_ticks >= _BLOCKING_TICKS:
+            activity = AttemptActivity.BLOCKING
+        elif entry in self._slots.stuck.entries or (not awaits_loop and self._slots.stuck.is_past_timeout(entry)):
             activity = AttemptActivity.PAST_TIMEOUT
         elif awaits_loop and self._unanswered_pings > _BLOCKED_TICKS and not entry.is_stalled:
             observation.active_s = age_s
-        elif idle_s >= STALL_S and handler not in SWEEPS and self._jobs[handler].timeout_of(entry.lease) is None:
+        elif max(idle_s, looping_s) >= STALL_S and handler not in SWEEPS and not has_timeout:
             # A throttled sweep is mostly idle, and has no application frames that could show its progress.
-            activity = assess(age_s, idle_s, self._history(handler))
-        entry.is_stalled = activity is not AttemptActivity.ACTIVE
+            activity = assess(age_s, idle_s, self._history(handler), looping_s)
+        entry.is_stalled = activity.is_stalled
         if not entry.is_stalled and age_s < STALL_S:
             return None
         stack = None if sample is None else sample.stack if entry.is_stalled else sample.application_stack
         if entry.is_stalled and not observation.logged:
             observation.logged = True
             _log.warning(
-                "%s: handler %s is stalled at %s; if it is hung, end it with: %s",
+                "%s: handler %s %s at %s; if it is hung, end it with: %s",
                 to_text("dlv", entry.lease.delivery_id),
                 handler,
+                "blocks the event loop" if activity is AttemptActivity.BLOCKING else "is stalled",
                 live_location(stack) or "an unknown line",
                 current_hints().apply(
                     end_command(handler, None if entry.lease.tenant == DEFAULT_TENANT else entry.lease.tenant)

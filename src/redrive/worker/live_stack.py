@@ -35,6 +35,7 @@ class StackSample(NamedTuple):
     cpu_s: float
     awaits_loop: bool
     """Whether none of the attempt's code is in a thread, so that it cannot advance while the event loop is blocked."""
+    progress_reports: int = 0
 
 
 def calls_by_guard() -> dict[object, list[JobCall]]:
@@ -78,6 +79,7 @@ def sample_attempt(
         variables=hash(tuple(variables)),
         cpu_s=time.monotonic() if _awaits_foreign_thread(branches) else sum(thread.cpu_s() for thread in threads),
         awaits_loop=not threads,
+        progress_reports=progress_reports,
     )
 
 

@@ -35,8 +35,8 @@ class FleetActivity:
 
     @cached_property
     def hangs(self) -> dict[str, Hang]:
-        """The hangs by handler."""
-        return {hang.handler: hang for hang in find_hangs(self._tx, self._now)}
+        """The hangs and busy loops by handler."""
+        return {hang.handler: hang for hang in find_hangs(self._tx, self._now, with_loops=True)}
 
     @cached_property
     def hung(self) -> list[BacklogGroup]:
@@ -70,21 +70,26 @@ class FleetActivity:
 
     def hangs_filling_limit(self, view: GateView) -> set[str]:
         """Return the handlers that hang in a limit scope, if no other attempt is running in it."""
-        hung = [group for group in self.hung if view.gate in group.scopes]
+        hung = [group for group in self.hung if view.gate in group.scopes and not self.hangs[group.handler].is_looping]
         return {group.handler for group in hung} if len(hung) >= view.in_use else set()
 
     def hangs_filling_slots(self, group: BacklogGroup, since: int) -> set[str]:
         """Return the hung handlers that keep a group from starting, unless its handler finished an attempt ``since``.
 
-        Hung attempts must be at least half of the handler's own, or use half of the slots of its full workers.
+        Hung attempts must block an event loop, be at least half of the handler's own, or use half of the slots of its
+        full workers. A handler's busy loops are not blamed for its own backlog.
         """
         if self._last_finishes.get(group.handler, 0) > since:
             return set()
-        own = self.hangs.get(group.handler)
-        if own is not None and 2 * own.attempts >= self._running_counts[group.handler]:
-            return {group.handler}
         workers = self._serving(group.handler, group.pool)
         handlers = {handler for worker in workers for handler, _ in worker.routes if handler in self.hangs}
+        if blocking := {handler for handler in handlers if self.hangs[handler].blocks_loop}:
+            return blocking
+        if (own := self.hangs.get(group.handler)) is not None:
+            if own.is_looping:
+                handlers.discard(group.handler)
+            elif 2 * own.attempts >= self._running_counts[group.handler]:
+                return {group.handler}
         hung = sum(self.hangs[handler].attempts for handler in handlers)
         return handlers if self.is_full(group) and 2 * hung >= sum(worker.slots for worker in workers) else set()
 
@@ -92,5 +97,5 @@ class FleetActivity:
         return [
             worker
             for worker in self.workers
-            if serves(worker.pools, pool) and any(name == handler for name, _ in worker.routes)
+            if handler in (handlers := {name for name, _ in worker.routes}) and serves(worker.pools, pool, handlers)
         ]

@@ -100,7 +100,7 @@ class CauseFinder:
     def hangs(self) -> dict[str, Hang]:
         """The hangs that the reader may see, by handler."""
         if self._is_confined and self.activity.hangs:
-            own = [] if self._tenant is None else find_hangs(self._tx, self._now, self._tenant)
+            own = [] if self._tenant is None else find_hangs(self._tx, self._now, self._tenant, with_loops=True)
             return {hang.handler: hang for hang in own}
         return self.activity.hangs
 

@@ -154,6 +154,8 @@ class _Survey:
         hung = {group.seq: group for group in self._finder.activity.hung if self._includes(group)}
         queues = backlog.queues_behind(self._tx, hung)
         for hang in self._finder.hangs.values():
+            if hang.is_looping:
+                continue
             example = next((hung[seq].delivery for seq in hang.seqs if seq in hung), None)
             is_in_scope = self._within in (_EVERYTHING, Gate(GateKind.HANDLER, hang.handler))
             if example or (is_in_scope and hang.handler not in self._ignored_handlers):
@@ -183,7 +185,11 @@ class _Survey:
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
                 describe = partial(
-                    wording.failing, group.subject, group.cause, group.recover_command, is_imported=group.is_imported
+                    wording.failing,
+                    group.subject,
+                    group.cause,
+                    group.recover_command,
+                    is_imported=group.is_imported,
                 )
                 severity, scope = (
                     WARNING if self._is_paused(group) else INCIDENT,

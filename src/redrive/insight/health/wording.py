@@ -98,7 +98,9 @@ def unserved(group: BacklogGroup, pool: str | None) -> Wording:
 
 
 def hanging(hang: Hang, tenant: str | None) -> Wording:
-    state = "stuck past the timeout" if hang.past_timeout else "making no progress"
+    state = "in a busy loop" if hang.is_looping else "making no progress"
+    if hang.blocks_loop or hang.past_timeout:
+        state = "blocking a worker's event loop" if hang.blocks_loop else "stuck past the timeout"
     owner = of_tenant(min(hang.tenants)) if len(hang.tenants) == 1 else ""
     location = f" at {hang.location}" if hang.location else ""
     summary = f"handler {hang.handler} has {plural(hang.attempts, 'attempt')}{owner} {state}{location}"
@@ -106,7 +108,7 @@ def hanging(hang: Hang, tenant: str | None) -> Wording:
         return Wording(summary, "pause the handler and restart its workers")
     paused = "handler" if tenant is None else "tenant"
     remedy = f"unless that is expected, end the hang and pause the {paused}, which you must resume after the fix"
-    return Wording(summary, remedy, end_command(hang.handler, tenant))
+    return Wording(summary, remedy, end_command(hang.handler, tenant, include_active=hang.is_looping))
 
 
 def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
@@ -238,7 +240,8 @@ def _arguments(destination: UnusableDestination) -> str:
 
 
 def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:
-    check = " and check that a second run is safe" if is_imported else ""
+    is_in_doubt = is_imported or "--allow-in-doubt" in shlex.split(command or "")
+    check = " and check that a second run is safe" if is_in_doubt else ""
     return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
 
 

@@ -26,21 +26,31 @@ class Hang(NamedTuple):
     past_timeout: bool
     is_certain: bool
     """False if the attempts could still be healthy jobs in one long blocking call."""
+    blocks_loop: bool = False
+    """Whether an attempt blocks its worker's event loop."""
+    is_looping: bool = False
+    """Whether the attempts are busy loops, which are a problem only if they keep other work waiting."""
 
 
-def find_hangs(tx: Tx, now: int, tenant: str | None = None) -> list[Hang]:
-    """Return one hang per handler, oldest first. With ``tenant``, consider only that tenant's attempts."""
+def find_hangs(tx: Tx, now: int, tenant: str | None = None, *, with_loops: bool = False) -> list[Hang]:
+    """Return one hang per handler, oldest first. With ``tenant``, consider only that tenant's attempts.
+
+    ``with_loops`` adds the busy loops of handlers that have no stalled attempt.
+    """
     reports = read_reports(tx, now)
     undescribed = reports.undescribed if tenant is None else Counter()
     by_handler: dict[str, list[ReportedAttempt]] = {handler: [] for handler in undescribed}
     for attempt in reports.attempts:
-        if attempt.activity is not AttemptActivity.ACTIVE and tenant in (None, attempt.tenant):
+        is_looping = with_loops and attempt.activity is AttemptActivity.LOOPING
+        if (attempt.activity.is_stalled or is_looping) and tenant in (None, attempt.tenant):
             by_handler.setdefault(attempt.handler, []).append(attempt)
     hangs = []
-    for handler, attempts in by_handler.items():
+    for handler, reported in by_handler.items():
+        attempts = [attempt for attempt in reported if attempt.activity.is_stalled] or reported
         activities = {attempt.activity for attempt in attempts}
         past_timeout = handler in undescribed or AttemptActivity.PAST_TIMEOUT in activities
-        locations = Counter(location for attempt in attempts if (location := attempt.location))
+        blocking = [attempt for attempt in attempts if attempt.activity is AttemptActivity.BLOCKING]
+        locations = Counter(location for attempt in blocking or attempts if (location := attempt.location))
         hangs.append(
             Hang(
                 handler=handler,
@@ -50,13 +60,16 @@ def find_hangs(tx: Tx, now: int, tenant: str | None = None) -> list[Hang]:
                 seqs=tuple(attempt.seq for attempt in attempts),
                 tenants=frozenset(attempt.tenant for attempt in attempts),
                 past_timeout=past_timeout,
-                is_certain=past_timeout or AttemptActivity.HUNG in activities,
+                is_certain=past_timeout or bool(blocking) or AttemptActivity.HUNG in activities,
+                blocks_loop=bool(blocking),
+                is_looping=not past_timeout and activities == {AttemptActivity.LOOPING},
             )
         )
     return sorted(hangs, key=lambda hang: (hang.since_at, hang.handler))
 
 
-def end_command(handler: str, tenant: str | None = None) -> str:
+def end_command(handler: str, tenant: str | None = None, *, include_active: bool = False) -> str:
     """Return the command that ends a hang. It also pauses the handler or, with ``tenant``, that tenant."""
     scope = ["--handler", handler, *(() if tenant is None else ("--tenant", tenant))]
-    return shlex.join(["redrive", "worker", "interrupt", *scope, "--pause", "--reason", "hung"])
+    options = ["--include-active"] if include_active else []
+    return shlex.join(["redrive", "worker", "interrupt", *scope, *options, "--pause", "--reason", "hung"])

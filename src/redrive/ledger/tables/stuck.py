@@ -2,6 +2,7 @@
 
 A row's ``detail`` is the worker, and its ``destination`` describes one attempt. Attempts past their timeout use the
 counter ``stuck``, which 0.6.0 reads too. Workers of 0.6.0 store only a count per handler, with no description.
+Activities that 0.7.0 does not know use the counter ``hogging``, which it does not read.
 """
 
 from __future__ import annotations
@@ -21,6 +22,11 @@ from redrive.ledger.tx import Row, Tx
 
 EXPIRY_US: Final = 15 * SECOND
 """Workers repeat their reports every few seconds, so older ones belong to a worker that has stopped."""
+_COUNTERS: Final = {
+    AttemptActivity.PAST_TIMEOUT: "stuck",
+    AttemptActivity.BLOCKING: "hogging",
+    AttemptActivity.LOOPING: "hogging",
+}
 
 
 class ReportedAttempt(NamedTuple):
@@ -58,7 +64,7 @@ def record_samples(tx: Tx, now: int, worker: int, samples: Sequence[AttemptSampl
         store_stack(tx, now, seq, stack)
     rows = []
     for sample in samples:
-        counter = "stuck" if sample.activity is AttemptActivity.PAST_TIMEOUT else "long_running"
+        counter = _COUNTERS.get(sample.activity, "long_running")
         description = json.dumps([*sample.key, sample.activity, sample.active_us, stack_id(sample.stack)])
         rows.append((counter, sample.handler, description, str(worker), 1))
     _replace(tx, now, worker, rows)
