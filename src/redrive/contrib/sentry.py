@@ -86,6 +86,11 @@ def _tag_scope(scope: sentry_sdk.Scope, handler: str, tenant: str, delivery_id: 
         scope.set_tag(f"redrive.{name}", value)
 
 
+def _drop_repeated_report(event: Any, hint: Any) -> Any:
+    """Drop the log record with which a Django project reports a dead letter, because Sentry already has both events."""
+    return None if hasattr(hint.get("log_record"), "redrive_dead_letter") else event
+
+
 def _remove_local_variables(event: Any, hint: object) -> Any:
     """Remove local variables, which hold payloads, from the events of jobs and of redrive's loggers."""
     is_ours = HANDLER.get() or str(event.get("logger")).partition(".")[0] == "redrive"
@@ -102,3 +107,4 @@ def _remove_local_variables(event: Any, hint: object) -> Any:
 
 # This is global because errors are also logged outside the middleware, such as those of confirm functions.
 add_global_event_processor(_remove_local_variables)
+add_global_event_processor(_drop_repeated_report)

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import json
 import logging
 import secrets
 import tempfile
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
+from redrive.domain.pools import handler_names
 from redrive.domain.values import duration_us
 from redrive.errors import Conflict
 from redrive.ledger import opening
@@ -25,6 +27,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.pools import pool_of
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.queues.url import DATABASE
@@ -61,6 +64,17 @@ ANYTHING: Final = _Anything()
 """A wildcard that compares equal to any value."""
 
 
+class DjangoTask(Protocol):
+    """A task of ``django.tasks``."""
+
+    @property
+    def module_path(self) -> str: ...
+    @property
+    def func(self) -> Callable[..., Any]: ...
+    @property
+    def takes_context(self) -> bool: ...
+
+
 class UnexpectedDeadLetters(AssertionError):
     """A drain produced unexpected dead letters. ``__cause__`` is the last exception raised by a handler."""
 
@@ -72,6 +86,8 @@ class SandboxDelivery:
     view: DeliveryView
     payload: Any
     """The parsed payload if it is JSON, otherwise bytes."""
+    pool: str | None = None
+    """The job's pool, or None for the default pool."""
 
     def __str__(self) -> str:
         name = self.view.event_type or self.view.handler
@@ -263,26 +279,27 @@ class Sandbox(ReportsWrongTypes):
         """Return up to 1,000 dead letters, newest first."""
         return self.app.operations.dead_letters(limit=MAX_ITEMS).items
 
-    def deliveries(self, name: str | Task[..., Any] | None = None, *, connection: Any = None) -> list[SandboxDelivery]:
+    def deliveries(
+        self, name: str | Task[..., Any] | DjangoTask | None = None, *, connection: Any = None
+    ) -> list[SandboxDelivery]:
         """Return the accepted deliveries, oldest first. Only the newest 1,000 are considered.
 
         Args:
             name: A task, handler name or event type to filter by. Defaults to all.
             connection: A transaction to read in, so that its uncommitted deliveries are included.
         """
-        if isinstance(name, Task):
-            name = name.name
 
         def query(tx: Tx, now: int = 0) -> list[SandboxDelivery]:
             views = search_deliveries(tx, DeliveryFilter(), None, MAX_ITEMS).items
-            return [_load_work(tx, view) for view in reversed(views) if name in (None, view.handler, view.event_type)]
+            all_work = (_load_work(tx, view) for view in reversed(views))
+            return [work for work in all_work if name is None or _has_name(work, name)]
 
         ledger = self.app.ledger
         return ledger.read_sync(query) if connection is None else ledger.run_in(connection, query)
 
     def assert_enqueued(
         self,
-        name: str | Task[..., Any],
+        name: str | Task[..., Any] | DjangoTask,
         payload: Any = ANYTHING,
         *,
         times: int | None = None,
@@ -305,23 +322,23 @@ class Sandbox(ReportsWrongTypes):
         Raises:
             AssertionError: Nothing matches, or the number of matches differs from ``times``.
         """
-        if isinstance(name, Task):
-            if isinstance(payload, dict):
-                # Values that are already in stored form, or contain wildcards, are compared as they are.
-                payload = {key: name._arguments.stored_form(key, value) for key, value in payload.items()}
-            name = name.name
+        if isinstance(name, Task) and isinstance(payload, dict):
+            # Values that are already in stored form, or contain wildcards, are compared as they are.
+            payload = {key: name._arguments.stored_form(key, value) for key, value in payload.items()}
         if "key" in fields:
             fields["key"] = key_text(fields["key"])
         all_work = self.deliveries(connection=connection)
         matches = [
             work
             for work in all_work
-            if name in (work.view.handler, work.view.event_type)
-            and (payload == work.payload or payload == _without_tags(work.payload))
+            if _has_name(work, name)
+            and (payload == work.payload or payload == _arguments_of(work, name))
             and all(getattr(work.view, field) == value for field, value in fields.items())
         ]
         if not matches or (times is not None and len(matches) != times):
-            criteria = " ".join([name, repr(payload), *(f"{field}={value!r}" for field, value in fields.items())])
+            criteria = " ".join(
+                [_label(name), repr(payload), *(f"{field}={value!r}" for field, value in fields.items())]
+            )
             expected_count = "at least one" if times is None else str(times)
             listing = "\n".join(f"  {work}" for work in all_work) or "  nothing"
             raise AssertionError(
@@ -378,15 +395,32 @@ def _refuse_in_event_loop(method: str) -> None:
     raise RuntimeError(f"{method}() would block the running event loop; use: await sandbox.{method}_async()")
 
 
-def _without_tags(payload: Any) -> Any:
-    return split_tags(payload)[0] if isinstance(payload, dict) else payload
+def _label(name: str | Task[..., Any] | DjangoTask) -> str:
+    return name if isinstance(name, str) else name.name if isinstance(name, Task) else name.module_path
+
+
+def _has_name(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask) -> bool:
+    if isinstance(name, str | Task):
+        return _label(name) in (*handler_names(work.view.handler, work.pool), work.view.event_type)
+    return name.module_path in (work.view.handler.partition(":")[0], work.view.scope)
+
+
+def _arguments_of(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask) -> Any:
+    """Return a job's arguments by name, without type tags."""
+    if not isinstance(payload := work.payload, dict):
+        return payload
+    if isinstance(name, str | Task) or payload.get("task") != name.module_path:
+        return split_tags(payload)[0]
+    parameters = list(inspect.signature(name.func).parameters)[name.takes_context :]
+    return dict(zip(parameters, payload.get("args", ()), strict=False)) | payload.get("kwargs", {})
 
 
 def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
-    content_type, body = tx.rows(sql("payload"), (timeline.resolve_seq(tx, view.id),))[0]
+    seq = timeline.resolve_seq(tx, view.id)
+    content_type, body = tx.rows(sql("payload"), (seq,))[0]
     message = decode(bytes(body), content_type)
     is_json = message.properties.get("content_type") == "application/json"
-    return SandboxDelivery(view, json.loads(message.body) if is_json else message.body)
+    return SandboxDelivery(view, json.loads(message.body) if is_json else message.body, pool_of(tx, seq))
 
 
 class _ExceptionRecorder(logging.Handler):

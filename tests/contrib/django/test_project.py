@@ -23,6 +23,48 @@ from redrive.ledger import migrate
 load = migrate.load
 migrate.load = lambda package: (*load(package), migrate.SchemaMigration(999, "next", "SELECT 1;\\n"))
 """
+TENANT_TASKS = """
+import asyncio
+
+from asgiref.sync import sync_to_async
+from django.db import connection
+from django.tasks import task
+
+import shop.tenancy
+
+SCHEMAS = ("acme", "globex", "public")
+
+@task
+def visit(expected):
+    connection.cursor().execute("INSERT INTO visit VALUES (%s)", [expected])
+
+@task
+async def visit_async(expected):
+    await asyncio.sleep(0.01)
+    await sync_to_async(visit.func)(expected)
+    await visit.aenqueue(expected)
+
+def print_visits():
+    for schema in SCHEMAS:
+        with connection.cursor() as cursor:
+            cursor.execute(f"SELECT expected, count(*) FROM {schema}.visit GROUP BY 1")
+            for row in cursor.fetchall():
+                print(schema, *row)
+"""
+ENQUEUE_FOR_TENANTS = """
+from django.db import connection, transaction
+from django_tenants.utils import schema_context
+from redrive.contrib.django import app
+from shop.tasks.visits import SCHEMAS, visit, visit_async
+
+app.init()
+for schema in SCHEMAS:
+    connection.cursor().execute(f"CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {schema}.visit (expected text)")
+for schema in SCHEMAS * 8:
+    with schema_context(schema), transaction.atomic():
+        visit.enqueue(schema)
+        visit_async.enqueue(schema)
+"""
 
 
 @pytest.fixture
@@ -52,9 +94,20 @@ def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
 
 @pytest.mark.promise("django-tasks")
 @pytest.mark.full_except("sqlite")
-def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) -> None:
-    project.python = django6
+def test_django_tasks_backend_test_suite_passes(project: Project) -> None:
+    """On Python 3.11, this uses Django 5.2 and the django-tasks package."""
     project.test("suites.backend")
+
+
+@pytest.mark.promise("django-task-handlers")
+def test_each_django_task_is_a_handler_within_its_queue(project: Project) -> None:
+    project.test("suites.task_handlers")
+
+
+@pytest.mark.promise("django-task-handlers")
+@pytest.mark.full_except("sqlite")
+def test_blockers_and_failure_groups_are_the_same_for_every_kind_of_job(project: Project) -> None:
+    project.test("suites.work_kinds", "--pythonpath", str(ROOT))
 
 
 @pytest.mark.full
@@ -152,6 +205,20 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     assert "AttributeError" in project.manage(*find)
     project.manage(*recover)
     assert "mail to customer@example.org" in project.manage("redrive", "worker", "--until-idle")
+
+
+@pytest.mark.promise("job-django-sessions")
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project, django6: str) -> None:
+    project.python = django6
+    (recipe,) = (code for code in examples("start/django") if code.startswith("# shop/tenancy.py"))
+    (project.folder / "shop/tenancy.py").write_text(recipe)
+    (project.folder / "shop/tasks/visits.py").write_text(TENANT_TASKS)
+    project.database["ENGINE"] = "django_tenants.postgresql_backend"
+    project.shell(ENQUEUE_FOR_TENANTS)
+    project.manage("redrive", "worker", "--burst", "--slots", "40")
+    visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
+    assert visits == [f"{schema} {schema} 24" for schema in ("acme", "globex", "public")]
 
 
 @pytest.mark.full

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -17,6 +17,7 @@ from django.db import connections
 from redrive.app import Redrive
 from redrive.contrib.django.conf import Config, check_keys, read_config
 from redrive.contrib.django.databases import is_testing, ledger_url, postgres_url, sqlite_url, temporary_database
+from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ConfigError
@@ -61,6 +62,7 @@ class DjangoRedrive(Redrive):
         super().__init__("", environment=config.environment, **config.options)
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
+        self.failure_reports = FailureReports(self, f"{MANAGE_COMMAND} failures")
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child."""
@@ -85,7 +87,7 @@ class DjangoRedrive(Redrive):
         """Configure Django's database connections for the number of job threads that this worker will use."""
         if not is_testing():
             settings = self.worker_settings
-            jobs = [job for job in self.job_handlers.values() if settings.runs(job.name)]
+            jobs = [job for job in self.job_handlers.values() if settings.runs(job.name, job.django_queues)]
             has_threads = any(not (job.is_async or job.isolate) for job in jobs)
             prepare_connections(settings.thread_limit if has_threads else 0)
 
@@ -209,6 +211,13 @@ class DjangoRedrive(Redrive):
         if await sync_to_async(self.current_transaction)() is None:
             return await super()._call_in_thread(function, *args)
         return await sync_to_async(function)(*args)
+
+    def _scheduled_handler(self, function: Any, payload: Mapping[str, Any], options: Mapping[str, Any]) -> str | None:
+        if not hasattr(function, "module_path"):
+            return super()._scheduled_handler(function, payload, options)
+        from redrive.contrib.django.backend.registration import scheduled_handler
+
+        return scheduled_handler(function, payload, options)
 
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 import pkgutil
+import sys
 from functools import cache
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 
 import django
@@ -21,15 +23,17 @@ _log = logging.getLogger("redrive.django")
 def discover_tasks() -> None:
     """Import the task modules and load the task backends, which register their handlers."""
     import_task_modules()
-    if django.VERSION >= (6, 0):
-        from django.tasks import task_backends
-        from django.tasks.exceptions import InvalidTaskBackend
-
-        for alias in task_backends:
-            try:
-                task_backends[alias]
-            except InvalidTaskBackend as exc:
-                _log.warning("skipping TASKS[%r], whose backend cannot be imported: %s", alias, exc)
+    if django.VERSION < (6, 0) and find_spec("django_tasks") is None:
+        return
+    task_backends = import_module("django.tasks" if django.VERSION >= (6, 0) else "django_tasks").task_backends
+    for alias in task_backends:
+        try:
+            task_backends[alias]
+        except task_backends.exception_class as exc:
+            _log.warning("skipping TASKS[%r], whose backend cannot be imported: %s", alias, exc)
+    if registration := sys.modules.get("redrive.contrib.django.backend.registration"):
+        for alias, pattern in registration.unmatched_patterns():
+            _log.warning("TASKS[%r]['OPTIONS']['tasks'] has the key %r, which matches no task", alias, pattern)
 
 
 @cache

@@ -1,9 +1,10 @@
-"""Tasks for Django 6, in a module that is not discovered automatically."""
+"""Django's tasks, in a module that is not discovered automatically."""
 
 import asyncio
 
 from django.contrib.auth.models import Group
-from django.tasks import task
+
+from shop.tasks_api import task
 
 calls = []
 

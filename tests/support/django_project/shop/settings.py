@@ -1,9 +1,13 @@
 import json
 import os
+import sys
 from pathlib import Path
+
+import django
 
 from redrive import Policy
 
+sys.path.append(str(Path(__file__).parents[1] / "site-packages"))
 DEBUG = "SHOP_DEBUG" in os.environ
 SECRET_KEY = "for tests only"
 ALLOWED_HOSTS = ["127.0.0.1"]
@@ -28,6 +32,7 @@ SQLITE = {
 DATABASES = {"default": {**SQLITE, "ATOMIC_REQUESTS": True, **json.loads(os.environ.get("SHOP_DATABASE", "{}"))}}
 REDRIVE = json.loads(os.environ.get("SHOP_REDRIVE", "{}"))
 BACKEND = "redrive.contrib.django.backend.RedriveBackend"
+TASKS_PACKAGE = "django.tasks" if django.VERSION >= (6, 0) else "django_tasks"
 TASKS = {
     "default": {"BACKEND": BACKEND, "QUEUES": ["default", "emails"]},
     "retrying": {
@@ -39,5 +44,5 @@ TASKS = {
     "isolated": {"BACKEND": BACKEND, "OPTIONS": {"isolate": True}},
     "once": {"BACKEND": BACKEND, "OPTIONS": {"policy": Policy(max_attempts=1)}},
     "holding": {"BACKEND": BACKEND, "OPTIONS": {"unknown": "hold"}},
-    "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
+    "immediate": {"BACKEND": f"{TASKS_PACKAGE}.backends.immediate.ImmediateBackend"},
 }

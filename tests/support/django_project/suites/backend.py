@@ -10,13 +10,12 @@ from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
-from django.tasks import default_task_backend, signals
-from django.tasks.exceptions import TaskResultDoesNotExist, TaskResultMismatch
 from django.test import TestCase, TransactionTestCase
 from django.utils import timezone
 from shop import background
 from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
 from shop.tasks import groups
+from shop.tasks_api import default_task_backend, exceptions, signals
 
 from redrive import UNIQUE, Policy
 from redrive.contrib.django import app
@@ -24,6 +23,8 @@ from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.backend.calls import DECLARED
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.errors import JobCancelled, ResultUnavailable
+
+TaskResultDoesNotExist, TaskResultMismatch = exceptions.TaskResultDoesNotExist, exceptions.TaskResultMismatch
 
 
 class Enqueue(TestCase):

@@ -1,38 +1,37 @@
-"""Stores Django's tasks as jobs. Each queue is one handler, so that priorities apply across its tasks."""
+"""Stores Django's tasks as jobs. Each task is a handler and each queue a pool, across which priorities apply."""
 
 from __future__ import annotations
 
 import contextlib
-import threading
 from collections.abc import Mapping, Sequence
+from contextvars import ContextVar
 from typing import Any, Final
 
 from django.apps import apps
 from django.core import checks
-from django.core.exceptions import ImproperlyConfigured
-from django.tasks import Task, TaskResult, task_backends
-from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.exceptions import TaskResultDoesNotExist
-from django.tasks.signals import task_enqueued, task_finished
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import DECLARED, TaskCall, plain
+from redrive.contrib.django.backend import registration
+from redrive.contrib.django.backend.calls import DECLARED, TaskCall
 from redrive.contrib.django.backend.execution import QueueHandler
-from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.backend.results import TaskHistory, new_key, read_call, read_history, task_result
-from redrive.contrib.django.conf import check_keys
+from redrive.contrib.django.backend.tasks_api import (
+    BaseTaskBackend,
+    Task,
+    TaskResult,
+    TaskResultDoesNotExist,
+    signals,
+    task_backends,
+)
 from redrive.contrib.django.discovery import import_task_modules
-from redrive.domain.policy import Policy
 from redrive.domain.values import MAX_NAME
-from redrive.errors import InvalidInput, NotFound, RedriveError, UnknownHandler
+from redrive.errors import InvalidInput, NotFound, UnknownHandler
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
 
-_OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
-_DEFAULT_POLICY: Final = Policy(max_attempts=5, factor=1, cap="1s")
-"""Django does not retry tasks, so a failure is final. The attempts are for tasks that lose their worker or database."""
-_registration_lock: Final = threading.Lock()
+_IS_LOGGED: Final = ContextVar("redrive_failure_is_logged", default=False)
+"""Set while Django's receiver would log a failure again, and send a mail for each job."""
 
 
 class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
@@ -45,19 +44,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
 
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
-        check_keys(f"TASKS[{alias!r}]['OPTIONS']", self.options, _OPTIONS)
-        if not isinstance(self.options.get("policy", _DEFAULT_POLICY), Policy):
-            raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']['policy'] must be a redrive.Policy")
-        self._handlers = {self._handler_for(queue) for queue in self.queues or ["default"]}
-        for name in self._handlers:
-            try:
-                _register(name, QueueHandler(type(self), alias, dict(self.options)))
-            except RedriveError as exc:
-                raise ImproperlyConfigured(f"TASKS[{alias!r}] cannot register the handler {name!r}: {exc}") from exc
-
-    def _handler_for(self, queue: str) -> str:
-        name = f"django.{queue if self.queues else 'default'}"  # without QUEUES, workers cannot know the names
-        return name if self.alias == "default" else f"{name}:{self.alias}"
+        self._settings = registration.BackendSettings.parse(type(self), alias, self.queues, self.options)
+        registration.register_backend(self._settings)
 
     def check(self, **kwargs: Any) -> list[Any]:
         """Report a missing ``INSTALLED_APPS`` entry."""
@@ -70,6 +58,7 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         """Validate a task and allow workers to run it. Django calls this when a task is declared."""
         super().validate_task(task)
         DECLARED[task.module_path] = task
+        registration.declare(task)
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Enqueue a task, in the current transaction if there is one."""
@@ -77,17 +66,18 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         call, run_at = TaskCall.of(task, args, kwargs), task.run_after
         if run_at is not None and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
-        key = new_key(task)
+        key, (handler, pool) = new_key(task), registration.route_of(self._settings, task)
         job = app.enqueue(
-            self._handler_for(task.queue_name),
+            handler,
             dict(vars(call)),
             key=key,
             scope=call.task[-MAX_NAME:],
-            priority=_priority_level(task.priority),
+            priority=registration.priority_level(task.priority),
+            pool=pool,
             at=run_at,
         )
         result = task_result(task, call, job.delivery_id, key=key)
-        task_enqueued.send_robust(type(self), task_result=result)
+        signals.task_enqueued.send_robust(type(self), task_result=result)
         return result
 
     def get_result(self, result_id: str) -> TaskResult:
@@ -104,9 +94,12 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
 
         def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, TaskCall]:
             history = read_history(tx, delivery_id)
-            if history.view.handler not in self._handlers:
+            if (handler := history.view.handler) in self._settings.queue_handlers:
+                return history, read_call(tx, delivery_id)
+            task = DECLARED.get(handler.partition(":")[0])
+            if task is None or handler != self._settings.with_alias(task.module_path):
                 raise NotFound("the delivery does not belong to this backend")
-            return history, read_call(tx, delivery_id)
+            return history, read_call(tx, delivery_id, task)
 
         try:
             return app.ledger.read_sync(query)
@@ -116,34 +109,18 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         return app.ledger.run_in(connection, query)  # the job may not be committed yet
 
 
-def _priority_level(priority: int) -> int:
-    """Map Django's priority, from 100 down to -100, to a level from 0 to 3."""
-    return sum(priority < lowest for lowest in (50, 1, 0))
-
-
-def _register(name: str, handler: QueueHandler) -> None:
-    """Register the job handler that runs one queue's Django tasks, replacing it if its options changed."""
-    with _registration_lock:
-        existing = app.job_handlers.get(name)
-        if existing is not None and isinstance(existing.function, QueueHandler):
-            if existing.function == handler:
-                return
-            app.remove_handler(name)  # a test has overridden TASKS
-        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, **handler.options}
-        app.handler(name, store_result=True, **options)(handler)
-        job = app.job_handlers[name]
-        job.dump_result = plain
-        if "policy" not in handler.options:
-            # By default a failed task is not retried, unless its worker was lost or the database was unavailable.
-            job.no_retry_policy = job.policy.version
-            job.is_outage = is_database_outage
-
-
-@app.hooks.on_dead_letter
 def _send_failure_signal(letter: DeadLetterView) -> None:
     """Send ``task_finished`` for a final failure, including a timeout or the loss of another worker."""
     job = app.job_handlers.get(letter.handler)
     if job is not None and isinstance(job.function, QueueHandler):
         with contextlib.suppress(TaskResultDoesNotExist):
             result = task_backends[job.function.alias].get_result(letter.delivery)
-            task_finished.send_robust(job.function.sender, task_result=result)
+            token = _IS_LOGGED.set(True)
+            try:
+                signals.task_finished.send_robust(job.function.sender, task_result=result)
+            finally:
+                _IS_LOGGED.reset(token)
+
+
+app.failure_reports.receivers.append(_send_failure_signal)
+signals.logger.addFilter(lambda record: not (_IS_LOGGED.get() and record.funcName == "log_task_finished"))

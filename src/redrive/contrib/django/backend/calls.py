@@ -10,10 +10,7 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import Any, Final, Self
 
-from django.tasks import Task
-from django.tasks.exceptions import InvalidTask
-from django.utils.json import normalize_json
-
+from redrive.contrib.django.backend.tasks_api import InvalidTask, Task, normalize_json
 from redrive.errors import PayloadInvalid, UnknownHandler
 
 DECLARED: Final[dict[str, Task]] = {}
@@ -50,6 +47,21 @@ class TaskCall:
             if isinstance(call.args, list) and isinstance(call.kwargs, dict):
                 return call
         raise PayloadInvalid('the payload must have the form {"task": "module.function", "args": [], "kwargs": {}}')
+
+    @classmethod
+    def parse_for(cls, task: Task, payload: object) -> Self:
+        """Read a payload for a task's own handler. Unless it is a stored call, it has the keyword arguments.
+
+        As for a typed task, a schedule's field ``due`` is passed only to a function with that parameter.
+        """
+        if not isinstance(payload, dict | None):
+            raise PayloadInvalid("the payload must be a JSON object with the task's keyword arguments")
+        kwargs = dict(payload or {})
+        if kwargs.get("task") == task.module_path:
+            return cls.parse(payload)
+        if "due" not in inspect.signature(task.func).parameters:
+            kwargs.pop("due", None)
+        return cls(task.module_path, kwargs=kwargs, priority=task.priority)
 
     def resolve(self, backend: str) -> Task:
         """Return the task with this call's options, or raise :class:`UnknownHandler`. Never imports anything."""

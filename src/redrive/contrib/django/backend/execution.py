@@ -7,18 +7,17 @@ import inspect
 import logging
 import math
 import time
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
-from django.tasks import TaskContext, TaskResult, TaskResultStatus
-from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall, plain
-from redrive.contrib.django.backend.results import read_history, task_result, unavailable, with_value
+from redrive.contrib.django.backend.results import read_running_history, task_result, unavailable, with_value
+from redrive.contrib.django.backend.tasks_api import Task, TaskContext, TaskResult, TaskResultStatus, signals
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
@@ -39,7 +38,7 @@ _log = logging.getLogger("redrive.django")
 
 @dataclass(frozen=True, slots=True)
 class QueueHandler:
-    """The handler for a backend's queues. It starts in a thread, and hands async tasks to the worker's event loop."""
+    """Runs the task that a payload names. It starts in a thread, and hands async tasks to the worker's event loop."""
 
     sender: type
     alias: str
@@ -49,10 +48,11 @@ class QueueHandler:
         """Run a Django task and send its signals. A return after the timeout is not signalled as a success."""
         deadline = time.monotonic() + (app.job_handlers[context.handler].timeout_s or math.inf)
         result = self._load_task(context, payload)
-        task_started.send_robust(self.sender, task_result=result)
-        context_args = [TaskContext(task_result=result)] if result.task.takes_context else []
+        if inspect.iscoroutinefunction(result.task.func):
+            return self._finish_async(context, result, self._call_async(result), deadline)
+        self._signal_start(result)
         try:
-            value = result.task.func(*context_args, *result.args, **result.kwargs)
+            value = _call(result)
         except NoOp:
             self._signal_success(result, None, deadline)
             raise
@@ -60,6 +60,13 @@ class QueueHandler:
             return self._finish_async(context, result, value, deadline)
         self._signal_success(result, value, deadline)
         return value
+
+    def _parse(self, payload: object) -> TaskCall:
+        return TaskCall.parse(payload)
+
+    async def _call_async(self, result: TaskResult) -> object:
+        await sync_to_async(self._signal_start)(result)  # in the thread that runs the task's queries
+        return await _call(result)
 
     async def _finish_async(
         self, context: Context, result: TaskResult, awaitable: Awaitable[object], deadline: float
@@ -82,9 +89,9 @@ class QueueHandler:
         An unknown task is postponed too, until the job has been claimed (``fence``) more than ``_MAX_LOOKUPS`` times.
         """
         try:
-            call = TaskCall.parse(payload)
+            call = self._parse(payload)
             task = call.resolve(self.alias)
-            history = app.ledger.peek_sync(lambda tx: read_history(tx, context.delivery_id))
+            history = app.ledger.peek_sync(lambda tx: read_running_history(tx, context._lease))
         except (LedgerError, PayloadInvalid, UnknownHandler) as exc:
             if isinstance(exc, LedgerError) or (isinstance(exc, UnknownHandler) and context.fence <= _MAX_LOOKUPS):
                 _log.warning("%s: postponed by %s: %s", context.delivery_id, _LOOKUP_INTERVAL, exc.message)
@@ -100,6 +107,9 @@ class QueueHandler:
             )
         return task_result(task, call, context.delivery_id, history)
 
+    def _signal_start(self, result: TaskResult) -> None:
+        signals.task_started.send_robust(self.sender, task_result=result)
+
     def _signal_success(self, result: TaskResult, value: object, deadline: float) -> None:
         """Send ``task_finished``, unless the worker will record the attempt as failed."""
         if time.monotonic() >= deadline or invalid_result_error(value) is not None:
@@ -109,4 +119,25 @@ class QueueHandler:
         except Exception:  # the task has succeeded regardless
             value = unavailable("it is not JSON-serializable")
         final_result = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
-        task_finished.send_robust(self.sender, task_result=with_value(final_result, value))
+        signals.task_finished.send_robust(self.sender, task_result=with_value(final_result, value))
+
+
+@dataclass(frozen=True, slots=True)
+class TaskHandler(QueueHandler):
+    """The handler of one task."""
+
+    task: Task
+
+    @property
+    def __wrapped__(self) -> Callable[..., Any]:
+        """The task's function, whose package then counts as application code in stacks, even if it is installed."""
+        function: Callable[..., Any] = self.task.func
+        return function
+
+    def _parse(self, payload: object) -> TaskCall:
+        return TaskCall.parse_for(self.task, payload)
+
+
+def _call(result: TaskResult) -> Any:
+    context_args = [TaskContext(task_result=result)] if result.task.takes_context else []
+    return result.task.func(*context_args, *result.args, **result.kwargs)

@@ -11,12 +11,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from django.conf import settings
-from django.tasks import Task, TaskResult, TaskResultStatus
-from django.tasks.base import TaskError
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall
+from redrive.contrib.django.backend.tasks_api import Task, TaskError, TaskResult, TaskResultStatus
+from redrive.domain.delivery import Lease
+from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
 from redrive.ledger.queries import timeline
@@ -67,12 +68,7 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     """
     seq = timeline.resolve_seq(tx, delivery_id)
     view = timeline.load_delivery(tx, seq)
-    is_first_attempt = view.disposition == "leased" and view.fence == 1
-    attempts = (
-        []
-        if is_first_attempt
-        else [attempt for attempt in timeline.load_attempts(tx, seq) if "snoozed" not in attempt.flags]
-    )
+    attempts = [attempt for attempt in timeline.load_attempts(tx, seq) if "snoozed" not in attempt.flags]
     status, finished_at, value = _STATUS[view.disposition], None, None
     if status == TaskResultStatus.SUCCESSFUL:
         result = read_result(tx, delivery_id)
@@ -85,10 +81,18 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     return TaskHistory(view, attempts, finished_at, value)
 
 
-def read_call(tx: Tx, delivery_id: str) -> TaskCall:
-    """Read the call that a job stores."""
+def read_running_history(tx: Tx, lease: Lease) -> TaskHistory:
+    """Read the history of a job that is starting. On its first attempt, that takes one query."""
+    if lease.fence == 1 and (rows := tx.rows(sql("show"), (lease.seq,))):
+        return TaskHistory(DeliveryView.from_row(rows[0]), [], None, None)
+    return read_history(tx, to_text("dlv", lease.delivery_id))
+
+
+def read_call(tx: Tx, delivery_id: str, task: Task | None = None) -> TaskCall:
+    """Read the call that a job stores. ``task`` is that of the job's handler, unless the handler is a queue's."""
     ((_, body),) = tx.rows(sql("payload"), (timeline.resolve_seq(tx, delivery_id),))
-    return TaskCall.parse(json.loads(bytes(body)))
+    payload = json.loads(bytes(body))
+    return TaskCall.parse(payload) if task is None else TaskCall.parse_for(task, payload)
 
 
 def unavailable(reason: str) -> ResultUnavailable:

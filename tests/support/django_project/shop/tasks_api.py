@@ -1,0 +1,10 @@
+"""Django's tasks API, or its backport before Django 6."""
+
+from importlib import import_module
+
+import django
+
+PACKAGE = "django.tasks" if django.VERSION >= (6, 0) else "django_tasks"
+task = import_module(PACKAGE).task
+default_task_backend = import_module(PACKAGE).default_task_backend
+signals, exceptions = import_module(f"{PACKAGE}.signals"), import_module(f"{PACKAGE}.exceptions")

@@ -1,0 +1,199 @@
+"""Each Django task has a handler and options of its own, and the name of its queue still covers it."""
+
+# ruff: noqa: PT027 - these tests run without pytest
+
+import sys
+from dataclasses import replace
+from unittest.mock import patch
+
+import django
+from django.conf import settings
+from django.core import mail
+from django.core.exceptions import ImproperlyConfigured
+from django.test import TransactionTestCase, override_settings
+from shop.background import calls, create_group, echo, flaky, hang, urgent
+from shop.tasks_api import default_task_backend, signals
+from vendored import outages, purge, reindex
+
+from redrive import UNIQUE, Policy
+from redrive.contrib.django import app
+from redrive.contrib.django.backend import RedriveBackend
+from redrive.contrib.django.discovery import discover_tasks
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.errors import ConfigError, TooMuchWaiting
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.worker import pool_routes
+
+QUEUE = Gate(GateKind.HANDLER, "django.default")
+
+
+def with_task_options(task_options):
+    default = {**settings.TASKS["default"], "OPTIONS": {"tasks": task_options}}
+    return override_settings(TASKS={**settings.TASKS, "default": default})
+
+
+class SandboxCase(TransactionTestCase):
+    def setUp(self):
+        calls.clear()
+        outages.clear()
+        self.box = self.enterContext(DjangoSandbox())
+
+    def statuses(self, *results):
+        return [default_task_backend.get_result(result.id).status for result in results]
+
+    def run_due(self, **worker_options):
+        original = app.worker_settings
+        app.worker_settings = replace(original, **worker_options)
+        try:
+            return app.run(burst=True)
+        finally:
+            app.worker_settings = original
+
+
+class QueueNames(SandboxCase):
+    def test_pausing_a_task_stops_no_other_and_pausing_a_queue_stops_all_of_its_tasks(self):
+        app.operations.pausing.pause(Gate(GateKind.HANDLER, echo.module_path), reason="test")
+        paused, other = echo.enqueue(), urgent.enqueue()
+        self.run_due()
+        assert self.statuses(paused, other) == ["READY", "SUCCESSFUL"]
+        app.operations.pausing.pause(QUEUE, reason="test", stop_age=True)
+        app.operations.pausing.resume(Gate(GateKind.HANDLER, echo.module_path), reason="test")
+        elsewhere = echo.using(queue_name="emails").enqueue()
+        assert self.run_due().kept_back.count == 1
+        assert self.statuses(paused, elsewhere) == ["READY", "SUCCESSFUL"]
+        assert app.operations.due().due.count == app.operations.due().startable.count == 0
+        (blocker,) = [blocker for blocker in app.insight.health().blockers if blocker.code != "no_worker"]
+        assert (blocker.code, blocker.name, blocker.waiting.count) == ("paused", QUEUE.name, 1)
+        assert app.operations.pausing.active_pauses().for_delivery(echo.module_path, "", "default")
+        self.box.clock.advance("3d")  # longer than the task's max_age
+        self.run_due()
+        app.operations.pausing.resume(QUEUE, reason="test")
+        self.box.drain()
+        assert self.statuses(paused) == ["SUCCESSFUL"]
+
+    def test_limits_of_a_queue_are_shared_by_its_tasks_and_by_jobs_of_earlier_releases(self):
+        app.limits.set(QUEUE, rate=Rate.parse("1/h"), max_waiting=3)
+        echo.enqueue(1)
+        urgent.enqueue()
+        app.enqueue(QUEUE.name, {"task": echo.module_path, "args": [2]}, key=UNIQUE)
+        self.assertRaises(TooMuchWaiting, flaky.enqueue, 0)
+        echo.using(queue_name="emails").enqueue("elsewhere")
+        for count in (2, 3, 4):
+            self.run_due()
+            assert len(calls) == count
+            self.box.clock.advance("1h")
+
+    def test_filters_that_name_a_queue_select_its_tasks(self):
+        failed, _ = flaky.enqueue(1), flaky.using(queue_name="emails").enqueue(1)
+        waiting = DeliveryFilter(handler=QUEUE.name, dispositions=[0])
+        assert [view.id for view in app.operations.search(waiting).items] == [failed.id]
+        self.box.assert_enqueued(QUEUE.name, scope=flaky.module_path, times=1)
+        self.box.drain(may_die=True)
+        (letter,) = app.operations.dead_letters(DeadLetterFilter(handler=QUEUE.name)).items
+        assert (letter.delivery, letter.handler) == (failed.id, flaky.module_path)
+
+    def test_workers_select_tasks_by_queue_by_pool_and_by_name(self):
+        for selection, expected in [
+            ({"handlers": ("django.emails",)}, ["emails"]),
+            ({"pools": ("django.emails",)}, ["emails"]),
+            ({"exclude_handlers": ("django.emails",)}, ["default", "urgent"]),
+            ({"handlers": (echo.module_path,)}, ["default", "emails"]),
+            ({"exclude_handlers": (echo.module_path,)}, ["urgent"]),
+            ({"pools": ("default",)}, ["default", "emails", "urgent"]),
+            ({"exclude_handlers": ("django.*",)}, []),
+        ]:
+            calls.clear()
+            for queue in ("default", "emails"):
+                echo.using(queue_name=queue).enqueue(queue)
+            urgent.enqueue()
+            self.run_due(**selection)
+            assert sorted(calls) == expected, (selection, calls)
+            self.box.drain()
+            assert len(calls) == 3
+
+    def test_worker_with_many_tasks_finds_the_jobs_of_every_priority(self):
+        self.enterContext(patch.object(pool_routes, "_MAX_FULLY_DECLARED", 0))
+        for priority in (-1, 0, 1, 50):
+            echo.using(priority=priority).enqueue(priority)
+        self.run_due(slots=1)
+        assert calls == [50, 1, 0, -1]
+
+
+class Options(SandboxCase):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(discover_tasks)
+
+    def test_settings_give_options_by_path_and_by_pattern(self):
+        options = {
+            "vendored.purge": {"policy": Policy(max_attempts=2)},
+            "vendored.*": {"policy": Policy(max_attempts=4), "timeout": "5m"},
+            "*": {"timeout": "1h"},
+        }
+        outages.add("purge")
+        with with_task_options(options):
+            purged, failed = purge.enqueue(), flaky.enqueue(1)
+            self.box.drain(may_die=True)
+            timeouts = [app.job_handlers[task.module_path].timeout_s for task in (purge, reindex, echo)]
+        assert [default_task_backend.get_result(result.id).attempts for result in (purged, failed)] == [2, 1]
+        assert timeouts == [300, 300, 3600]
+
+    def test_mistakes_in_task_options_are_reported(self):
+        for options in (["x"], {"*": {"retries": 1}}, {"*": {"policy": 3}}, {"*": {"timeout": "soon"}}):
+            parameters = {"OPTIONS": {"tasks": options}}
+            self.assertRaisesMessage(ImproperlyConfigured, "TASKS['other']", RedriveBackend, "other", parameters)
+        with with_task_options({"vendored.prge": {}}), self.assertLogs("redrive.django", "WARNING") as logs:
+            discover_tasks()
+        assert "vendored.prge" in logs.output[0]
+
+    def test_schedule_runs_a_task_with_its_payload_as_arguments(self):
+        self.enterContext(patch.object(app, "_schedules", {}))
+        app.schedule("index", every="1h", payload={"depth": 3})(reindex)
+        app.schedule("echo", every="1h", payload={"value": "tick"})(echo)
+        self.assertRaises(ConfigError, app.schedule("wrong", every="1h", payload={"dept": 3}), reindex)
+        self.box.run_for("2h")
+        due, depth = reindex.get_result(self.box.assert_enqueued(reindex).view.id).return_value
+        assert (due.endswith("Z"), depth, set(calls)) == (True, 3, {"tick"})
+
+    def test_sandbox_matches_tasks_by_their_arguments(self):
+        flaky.enqueue(0)
+        create_group.enqueue(name="ada")
+        self.box.assert_enqueued(flaky, {"failures": 0}, times=1)
+        self.box.assert_enqueued(create_group, {"name": "ada"})
+        self.assertRaises(AssertionError, self.box.assert_enqueued, create_group, {"name": "zoe"})
+        self.assertRaises(AssertionError, self.box.assert_enqueued, echo)
+        assert len(self.box.deliveries(flaky)) == 1
+
+
+@override_settings(ADMINS=["ops@example.org"] if django.VERSION >= (6, 0) else [("Ops", "ops@example.org")])
+class FailureReports(SandboxCase):
+    def test_storm_sends_one_mail_with_the_exception_for_each_task(self):
+        seen = []
+
+        def receive(**_):
+            seen.append(sys.exc_info()[0])
+
+        signals.task_finished.connect(receive)
+        self.addCleanup(signals.task_finished.disconnect, receive)
+        outages.add("purge")
+        for _ in range(12):
+            purge.enqueue()
+        app.enqueue("shop.tasks.groups.create_group", {"name": None}, key=1)
+        hang.enqueue()
+        self.box.drain(may_die=True)
+        (purged,) = [message for message in mail.outbox if "vendored.purge" in message.subject]
+        assert "OSError" in purged.subject
+        assert "storage is unavailable" in purged.body
+        assert 'raise OSError("storage' in purged.body
+        assert len(mail.outbox) == 3
+        assert seen.count(OSError) == 12
+        self.box.clock.advance("15m")
+        purge.enqueue()
+        self.box.drain(may_die=True)
+        assert len(mail.outbox) == 4
+
+    def test_attempts_that_are_retried_send_no_mail(self):
+        flaky.using(backend="retrying").enqueue(2)
+        self.box.drain()
+        assert mail.outbox == []

@@ -1,0 +1,173 @@
+"""Blockers and failure groups are the same for every kind of job. To cover another kind, add it to ``KINDS``."""
+
+import io
+import shlex
+from collections.abc import Callable
+from typing import NamedTuple
+
+from asgiref.sync import async_to_sync
+from django.core.management import call_command
+from django.test import TransactionTestCase
+from shop.tasks_api import task
+from tests.support.hangs import report_hang
+from vendored import outages, purge
+
+from redrive import Policy
+from redrive.contrib.django import app
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.ports import LaneDemand
+from redrive.domain.units import HOUR
+from redrive.runtime.backlog import pool_routes, worker_routes
+
+successes = []
+
+
+def work(name):
+    if name in outages:
+        raise OSError("storage is unavailable")
+    successes.append(name)
+
+
+@app.task(policy=Policy(max_attempts=2))
+def native_retried() -> None:
+    work("native_retried")
+
+
+@app.task(policy=Policy(max_attempts=1))
+def native_once() -> None:
+    work("native_once")
+
+
+@app.task
+def native_neighbour() -> None:
+    work("neighbour")
+
+
+@task
+def django_sync():
+    work("django_sync")
+
+
+@task
+async def django_async():
+    work("django_async")
+
+
+@task(backend="retrying")
+def django_retried():
+    work("django_retried")
+
+
+@task
+def django_neighbour():
+    work("neighbour")
+
+
+class Kind(NamedTuple):
+    """A job that fails while ``outages`` has the kind's name, and a healthy one that takes the same path."""
+
+    handler: str
+    enqueue: Callable[[], object]
+    enqueue_neighbour: Callable[[], object]
+    file: str = "suites/work_kinds.py"
+
+
+KINDS = {
+    "native_retried": Kind(native_retried.name, native_retried.enqueue, native_neighbour.enqueue),
+    "native_once": Kind(native_once.name, native_once.enqueue, native_neighbour.enqueue),
+    "django_sync": Kind(django_sync.module_path, django_sync.enqueue, django_neighbour.enqueue),
+    "django_async": Kind(django_async.module_path, django_async.enqueue, django_neighbour.enqueue),
+    "django_retried": Kind(f"{django_retried.module_path}:retrying", django_retried.enqueue, django_neighbour.enqueue),
+    "purge": Kind(purge.module_path, purge.enqueue, django_neighbour.enqueue, "vendored/__init__.py"),
+}
+
+
+class KindTests:
+    name: str
+    kind: Kind
+
+    def setUp(self):
+        outages.clear()
+        successes.clear()
+        self.box = self.enterContext(DjangoSandbox())
+        self.gate = Gate(GateKind.HANDLER, self.kind.handler)
+
+    def blockers(self):
+        """Return the blockers of a fleet with one idle worker, by code."""
+        async_to_sync(app.ledger.register_worker)("worker", worker_routes(app), (), 4, None, 0, ())
+        return {blocker.code: blocker for blocker in app.insight.health().blockers}
+
+    def execute(self, command, *options):
+        call_command(*shlex.split(command), *options, stdout=io.StringIO())
+
+    def unfinished(self):
+        return [work for work in self.box.deliveries() if work.view.disposition != "delivered"]
+
+    def test_failure_is_an_incident_until_the_same_work_succeeds_and_its_command_recovers_it(self):
+        outages.add(self.name)
+        for _ in range(6):
+            self.kind.enqueue()
+        self.box.drain(may_die=True)
+        self.box.clock.advance("1m")
+        self.kind.enqueue_neighbour()
+        self.box.drain()
+        (group,) = app.failures.list().groups
+        assert (group.name, group.state, group.dead, group.error) == (self.kind.handler, "failing", 6, "OSError")
+        assert group.location.startswith(f"{self.kind.file}:")
+        blocker = self.blockers()["failing"]
+        assert (blocker.severity, blocker.name) == ("incident", self.kind.handler)
+
+        outages.clear()
+        self.kind.enqueue()
+        self.box.drain()
+        assert [group.state for group in app.failures.list().groups] == ["recovered"]
+        self.execute(blocker.command, "--reason", "fixed", "--yes")
+        self.box.drain()
+        assert (self.unfinished(), app.failures.list().groups) == ([], ())
+
+    def test_pause_stops_only_this_work(self):
+        app.operations.pausing.pause(self.gate, reason="test")
+        self.kind.enqueue()
+        self.kind.enqueue_neighbour()
+        app.run(burst=True)
+        blocker = self.blockers()["paused"]
+        assert (blocker.name, blocker.waiting.count, successes) == (self.kind.handler, 1, ["neighbour"])
+        self.execute(blocker.command)
+        self.box.drain()
+        assert self.unfinished() == []
+
+    def test_limit_slows_only_this_work(self):
+        app.limits.set(self.gate, rate=Rate.parse("1/d"))
+        for _ in range(3):
+            self.kind.enqueue()
+            self.kind.enqueue_neighbour()
+        app.run(burst=True)
+        self.box.clock.advance("6m")
+        blocker = self.blockers()["rate"]
+        assert (blocker.name, blocker.waiting.count, successes.count("neighbour")) == (self.kind.handler, 2, 3)
+
+    def test_hang_is_named_and_its_command_stops_only_this_work(self):
+        self.kind.enqueue()
+        self.kind.enqueue()
+        worker = async_to_sync(app.ledger.register_worker)("hung", worker_routes(app), (), 4, None, 0, ())
+        claimed = async_to_sync(app.ledger.claim)(worker, pool_routes(app).routes, LaneDemand(2), HOUR)
+        self.box.clock.advance("1m")
+        report_hang(app, claimed.leases, worker=worker)
+        blocker = self.blockers()["hanging"]
+        assert (blocker.severity, blocker.name) == ("incident", self.kind.handler)
+        self.execute(blocker.command)
+        self.kind.enqueue_neighbour()
+        app.run(burst=True)
+        assert (successes, "hanging" in self.blockers()) == (["neighbour"], False)
+
+    def test_work_that_no_worker_has_loaded_is_named(self):
+        self.kind.enqueue()
+        routes = [route for route in worker_routes(app) if route[0] != self.kind.handler]
+        async_to_sync(app.ledger.register_worker)("older", routes, (), 4, None, 0, ())
+        (blocker,) = app.insight.health().blockers
+        assert (blocker.code, blocker.scope, blocker.name) == ("unserved", "handler", self.kind.handler)
+
+
+for name, kind in KINDS.items():
+    globals()[f"Test_{name}"] = type(f"Test_{name}", (KindTests, TransactionTestCase), {"name": name, "kind": kind})
