@@ -51,6 +51,8 @@ class DjangoRedrive(Redrive):
         """Whether a test ledger needs emptying, which is too slow to do after every test."""
         self.savepoint_mirror: SavepointMirror | None = None
         """Set while a sandbox is inside a ``TestCase``'s transaction."""
+        self.django_task_scheduler: Callable[[Any, Mapping[str, Any], Mapping[str, Any]], str] | None = None
+        """Checks the schedule of a Django task, and returns the task's handler. The backend sets this."""
         self._immediate = ImmediateJobs(self)
         self._configured_name = self._database_name
         """The database name before any test runner replaced it."""
@@ -215,9 +217,9 @@ class DjangoRedrive(Redrive):
     def _scheduled_handler(self, function: Any, payload: Mapping[str, Any], options: Mapping[str, Any]) -> str | None:
         if not hasattr(function, "module_path"):
             return super()._scheduled_handler(function, payload, options)
-        from redrive.contrib.django.backend.registration import scheduled_handler
-
-        return scheduled_handler(function, payload, options)
+        if self.django_task_scheduler is None:
+            raise ConfigError(f"a schedule cannot run {function.module_path}, because TASKS has no RedriveBackend")
+        return self.django_task_scheduler(function, payload, options)
 
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""

@@ -122,5 +122,6 @@ def _send_failure_signal(letter: DeadLetterView) -> None:
                 _IS_LOGGED.reset(token)
 
 
+app.django_task_scheduler = registration.scheduled_handler
 app.failure_reports.receivers.append(_send_failure_signal)
 signals.logger.addFilter(lambda record: not (_IS_LOGGED.get() and record.funcName == "log_task_finished"))
