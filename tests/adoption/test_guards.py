@@ -162,14 +162,19 @@ def test_unreachable_swept_database_is_refused_before_any_change(production, url
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("jobs", [{"after_delete": {"handler": "unlink"}}, {}], ids=["with_jobs", "nothing_to_stop"])
-def test_copy_that_is_configured_with_productions_swept_database_is_refused(database, tmp_path, request, jobs):
+@pytest.mark.parametrize("state", ["with_jobs", "nothing_to_stop", "only_started"])
+def test_copy_that_is_configured_with_productions_swept_database_is_refused(database, tmp_path, request, state):
     swept = Swept.at(database, tmp_path)
     request.addfinalizer(swept.engine.dispose)
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
+    jobs = {"after_delete": {"handler": "unlink"}} if state == "with_jobs" else {}
     policy = {**POLICY, "holds": False, "archive": "30d", **jobs}
-    swept.sweep(notes=policy)
+    if state == "only_started":
+        with swept.app(notes=policy) as app:
+            app.sweeps.run("notes")
+    else:
+        swept.sweep(notes=policy)
     before = read_tables(database)
 
     with (

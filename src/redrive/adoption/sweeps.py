@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_tables import ARCHIVE, OUTBOX, are_installed
 from redrive.cleanup.cancellation import cancel_sweep
 from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.policy_records import blank_policy
+from redrive.cleanup.policy_records import blank_policy, read_records
 from redrive.cleanup.tables import PARTITION, SWEEP, check_schema_access, dialect_of
 from redrive.cleanup.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
 from redrive.errors import Conflict, RedriveError
@@ -39,7 +39,7 @@ class InheritedSweeps(NamedTuple):
     outbox_jobs: int
     archives: int
     has_swept_here: bool
-    """Whether PostgreSQL's statistics show a batch in this very database, which a fresh copy would not have."""
+    """Whether PostgreSQL's statistics show a sweep in this very database, which a fresh copy would not have."""
 
     @property
     def counts(self) -> dict[str, int]:
@@ -70,10 +70,17 @@ def _read(target: SweptDatabase, description: str) -> InheritedSweeps | None:
         if are_installed(db):
             outbox_jobs = int(db.scalar(sa.select(sa.func.sum(OUTBOX.c.jobs))) or 0)
             archives = db.scalar(sa.select(sa.func.count()).where(_HAS_DEFERRED_JOBS)) or 0
-        updates = sa.select(sa.func.pg_stat_get_tuples_updated(sa.func.to_regclass(PARTITION.name)))
-        has_swept_here = dialect_of(db) == "postgres" and bool(db.scalar(updates))
+        has_swept_here = dialect_of(db) == "postgres" and _has_swept_here(db)
         sweeps = list(db.scalars(_UNFINISHED_SWEEPS))
     return InheritedSweeps(target, description, sweeps, outbox_jobs, archives, has_swept_here)
+
+
+def _has_swept_here(db: sa.Connection) -> bool:
+    """Read PostgreSQL's statistics, which a physical copy lacks. A restore only inserts, and leaves records stale."""
+    if db.scalar(sa.select(sa.func.pg_stat_get_tuples_updated(sa.func.to_regclass(PARTITION.name)))):
+        return True
+    has_new_sweeps = db.scalar(sa.select(sa.func.pg_stat_get_tuples_inserted(sa.func.to_regclass(SWEEP.name))))
+    return bool(has_new_sweeps) and any(not record.is_stale for record in read_records(db))
 
 
 @translate_errors()
