@@ -349,6 +349,8 @@ def test_interruption_frees_locks_and_permits_until_too_many_threads_are_abandon
         (44, [1] * 10, "active"),
         (45, [], "stalled"),
         (45, [1] * 10, "hung"),
+        (45, [1] * 2, "stalled"),
+        (130, [1] * 2, "hung"),
         (45, [1] * 99 + [60], "stalled"),
         (900, [], "hung"),
         (900, [600], "active"),

@@ -14,7 +14,7 @@ STALL_S: Final = 45.0
 CERTAIN_S: Final = 15 * 60.0
 """Seconds without activity after which a stalled attempt is hung."""
 _MIN_HISTORY: Final = 10
-"""Finished attempts that a handler needs before a duration can be called exceptional."""
+"""Finished attempts from which ten times the longest duration is exceptional. With fewer, it takes a hundred times."""
 
 
 class AttemptActivity(enum.StrEnum):
@@ -60,5 +60,6 @@ def assess(running_s: float, idle_s: float, history: Mapping[int, int], looping_
         return AttemptActivity.ACTIVE
     if idle_s < STALL_S:
         return AttemptActivity.LOOPING
-    is_exceptional = sum(history.values()) >= _MIN_HISTORY and idle_s * 1e6 > 10 * (quantile_us(history, 1.0) or 0)
+    factor = 10 if sum(history.values()) >= _MIN_HISTORY else 100
+    is_exceptional = any(history.values()) and idle_s * 1e6 > factor * (quantile_us(history, 1.0) or 0)
     return AttemptActivity.HUNG if is_exceptional or idle_s >= CERTAIN_S else AttemptActivity.STALLED

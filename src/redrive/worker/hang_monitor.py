@@ -15,10 +15,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.delivery import LeaseKey
+from redrive.domain.delivery import Lease, LeaseKey
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.hangs import STALL_S, AttemptActivity, AttemptSample, assess
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import options_of
+from redrive.domain.pools import handler_names
 from redrive.domain.stack import live_location
 from redrive.domain.units import DAY
 from redrive.hints import current_hints
@@ -206,7 +208,7 @@ class HangMonitor:
             observation.active_s = age_s
         elif max(idle_s, looping_s) >= STALL_S and handler not in SWEEPS and not has_timeout:
             # A throttled sweep is mostly idle, and has no application frames that could show its progress.
-            activity = assess(age_s, idle_s, self._history(handler), looping_s)
+            activity = assess(age_s, idle_s, self._history_of(entry.lease), looping_s)
         entry.is_stalled = activity.is_stalled
         if not entry.is_stalled and age_s < STALL_S:
             return None
@@ -226,6 +228,11 @@ class HangMonitor:
         is_idle = activity in (AttemptActivity.STALLED, AttemptActivity.HUNG)
         active_us = int(observation.active_s * 1e6) if is_idle else 0
         return AttemptSample(key=entry.key, handler=handler, activity=activity, active_us=active_us, stack=stack)
+
+    def _history_of(self, lease: Lease) -> Mapping[int, int]:
+        """Return the durations of a handler's attempts. A Django task without any has those of its queue's handler."""
+        names = handler_names(lease.handler, options_of(lease.options).pool)
+        return next((histogram for histogram in map(self._history, names) if any(histogram.values())), {})
 
     def _history(self, handler: str) -> Mapping[int, int]:
         read_at, histogram = self._histories.get(handler, (-math.inf, {}))
