@@ -105,7 +105,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
             (
                 worker.name,
                 f"{worker.host}:{worker.pid}",
-                ", ".join(sorted({handler for handler, _ in worker.routes})),
+                _format_handlers(sorted({handler for handler, _ in worker.routes})),
                 format_time(worker.seen_at, view.now_at),
             )
             for worker in view.workers
@@ -138,6 +138,10 @@ def _read_failures(session: CliSession, view: StatusView) -> FailureReport:
         return session.backend().failures.list(limit=_LISTED_FAILURES)
     except NotFound:  # the API server runs an earlier release
         return FailureReport(view.now_at, view.now_at, complete=False, total=0, totals=(), groups=())
+
+
+def _format_handlers(names: list[str], limit: int = 8) -> str:
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
 
 
 def _failure_rows(report: FailureReport) -> list[tuple[str, str]]:
