@@ -8,6 +8,7 @@ import functools
 import inspect
 import logging
 import time
+import traceback
 import warnings
 import weakref
 from collections.abc import Awaitable, Callable, Collection
@@ -34,6 +35,7 @@ from redrive.domain.outcome import (
     without_retry,
 )
 from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.pools import is_django_queue
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
@@ -54,7 +56,7 @@ from redrive.worker.outcomes import (
     outcome_of,
     signal_for,
 )
-from redrive.worker.stack_capture import capture
+from redrive.worker.stack_capture import capture, task_package
 from redrive.worker.threads import Threads
 
 T = TypeVar("T")
@@ -421,12 +423,17 @@ class JobHandler:
         message = message_of(exc) if self._store_error_message and has_message else None
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
-        location, stack = capture(exc, self._package)
+        location, stack = capture(exc, self._package_of_error(exc))
         if outcome is HANDLER_FAILED and message is None:
             return _unhandled_outcome(error, location, stack)
         if outcome.flags & Flag.TOLD_TO_WAIT:  # a snooze is not a failure
             stack = None
         return replace(outcome, error=error, location=location, message=message, stack=stack)
+
+    def _package_of_error(self, exc: BaseException) -> str:
+        if not is_django_queue(self.name):
+            return self._package
+        return task_package((frame for frame, _ in traceback.walk_tb(exc.__traceback__)), self._package)
 
     def _log_failure(self, level: int, context: Context, message: str, exc: BaseException | None = None) -> None:
         if _log.isEnabledFor(level):

@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
-import sys
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, dropwhile, islice
 from types import FrameType
 from typing import Any, Final, NamedTuple
@@ -16,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.stack import StackFrame, encode_live_stack
 from redrive.process.thread_handle import ThreadHandle
 from redrive.process.threads import JobCall, LoopThreads, job_calls
-from redrive.worker.stack_capture import describe_frame, is_own_frame
+from redrive.worker.stack_capture import describe_frame, is_own_frame, task_package
 
 _MAX_TASKS: Final = 50
 """Maximum number of an attempt's tasks that one sample follows."""
@@ -62,7 +61,7 @@ def sample_attempt(
         *(_inside_executor(thread.frames()) for thread in threads),
         *(_awaiting_frames(member) for member in reversed(tasks) if not _is_running(member)),
     ]
-    package = _task_package(chain.from_iterable(branches), package)
+    package = task_package(chain.from_iterable(branches), package)
     shown: list[StackFrame] = []
     lines, variables = [], [progress_reports]
     for frames in branches:
@@ -90,22 +89,12 @@ def runs_on_loop(task: asyncio.Task[Any]) -> bool:
 
 def is_in_application_code(frames: Sequence[FrameType], package: str) -> bool:
     """Return whether an exception in the innermost frame would reach application code before any of redrive's."""
-    package = _task_package(_inside_executor(list(frames)), package)
+    package = task_package(_inside_executor(list(frames)), package)
     for frame in reversed(frames):
         description = describe_frame(frame, frame.f_lineno, package)
         if description.in_app or is_own_frame(description):
             return description.in_app
     return False
-
-
-def _task_package(frames: Iterable[FrameType], package: str) -> str:
-    """Return ``package`` or, for a built-in handler such as that of Django's tasks, the package that it has called."""
-    if package == "redrive":
-        for frame in frames:
-            name = str(frame.f_globals.get("__name__")).partition(".")[0]
-            if name not in ("redrive", "django", "asgiref") and name not in sys.stdlib_module_names:
-                return name
-    return package
 
 
 def _awaits_foreign_thread(branches: Sequence[Sequence[FrameType]]) -> bool:

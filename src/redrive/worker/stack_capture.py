@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterable, Iterator
 from itertools import dropwhile
 from pathlib import PurePath
 from types import CodeType, FrameType, TracebackType
@@ -46,6 +47,16 @@ def capture(exc: BaseException, package: str) -> tuple[str | None, str | None]:
             _cache.clear()
         _cache[key] = result, codes
     return result
+
+
+def task_package(frames: Iterable[FrameType], package: str) -> str:
+    """Return ``package`` or, for a built-in handler such as that of a Django queue, the package that it has called."""
+    if package == "redrive":
+        for frame in frames:
+            name = str(frame.f_globals.get("__name__")).partition(".")[0]
+            if name not in ("redrive", "django", "asgiref") and name not in sys.stdlib_module_names:
+                return name
+    return package
 
 
 def _related_exceptions(exc: BaseException) -> _Chain:

@@ -93,6 +93,15 @@ class QueueNames(SandboxCase):
         (letter,) = app.operations.dead_letters(DeadLetterFilter(handler=QUEUE.name)).items
         assert (letter.delivery, letter.handler) == (failed.id, flaky.module_path)
 
+    def test_failure_of_an_earlier_releases_job_names_its_line_and_no_other_task_fixes_it(self):
+        outages.add("purge")
+        for _ in range(5):
+            app.enqueue(QUEUE.name, {"task": purge.module_path}, key=UNIQUE)
+        app.enqueue(QUEUE.name, {"task": echo.module_path}, key=UNIQUE, delay="1m")
+        self.box.drain(may_die=True)
+        (group,) = app.failures.list().groups
+        assert (group.state, group.location.partition(":")[0]) == ("failing", "vendored/__init__.py")
+
     def test_workers_select_tasks_by_queue_by_pool_and_by_name(self):
         for selection, expected in [
             ({"handlers": ("django.emails",)}, ["emails"]),
