@@ -17,6 +17,7 @@ from redrive import (
     Conflict,
     DestinationSettings,
     Event,
+    Forbidden,
     InvalidInput,
     LedgerUnavailable,
     MaybeDone,
@@ -326,3 +327,16 @@ def test_tenants_staff_see_endpoint_actions_in_the_audit_log_and_timeline(saas, 
         client.operations.payload(event.deliveries[0])
     (empty,) = saas.app.publish("order.paid", b"", event_id="e", tenant="acme", content_type="text/plain").deliveries
     assert (client.operations.payload(empty)[1], saas.app.operations.payload_size(empty)) == (b"", 0)
+
+
+@pytest.mark.slow
+@pytest.mark.promise("portal-read-only")
+def test_client_creates_read_only_links_and_acts_as_a_read_only_customer(saas, connect):
+    acme = connect(Role.ADMIN).endpoints("acme")
+    link = acme.portal_link("/webhooks", read_only=True)
+    session = saas.app.tokens.sign_in(link.partition("token=")[2], source="portal")
+    viewer = saas.app.tokens.authenticate(session, source="portal")
+    endpoint = acme.create(saas.hooks.url("/"))
+    assert acme.get(endpoint, actor=viewer).id == endpoint.id
+    with pytest.raises(Forbidden):
+        acme.reveal_secret(endpoint, actor=viewer)

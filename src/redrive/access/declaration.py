@@ -83,6 +83,8 @@ class Operation:
     endpoint: RouteDeclaration | None = None
     customers: bool = False
     """Whether the customer role may call it too."""
+    read_only: bool = False
+    """Whether a read-only customer may call it too, because it changes nothing and reveals no secret."""
 
     def authorize(self, actor: str | None) -> None:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
@@ -90,6 +92,8 @@ class Operation:
             return
         required_role = Role.CUSTOMER if self.customers and actor.role is Role.CUSTOMER else self.role
         require_permission(actor, required_role, self.action)
+        if actor.read_only and not self.read_only:
+            raise Forbidden(f"{actor} has read-only access, and cannot {self.action}", param="actor")
         # An actor limited to some tenants or event types may only call operations that filter by them (``partition``).
         for kind, allowed, required_partition in (
             ("tenants", actor.tenants, BY_TENANT),
@@ -110,12 +114,13 @@ def operation(
     endpoint: RouteDeclaration | None = None,
     *,
     customers: bool = False,
+    read_only: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
     An integer ``tenant`` is passed on as its decimal text.
     """
-    declaration = Operation(role, action, partition, endpoint, customers)
+    declaration = Operation(role, action, partition, endpoint, customers, read_only)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
         names = list(inspect.signature(method).parameters)

@@ -275,9 +275,9 @@ def _api_actor(host_actor: Actor) -> Actor:
 
     The host may use the same authentication callback for the console.
     """
-    return Actor(host_actor, host_actor.role, "api", host_actor.tenants, host_actor.event_types).within(
-        host_actor.selected_tenant
-    )
+    tenants, event_types = host_actor.tenants, host_actor.event_types
+    actor = Actor(host_actor, host_actor.role, "api", tenants, event_types, read_only=host_actor.read_only)
+    return actor.within(host_actor.selected_tenant)
 
 
 class _PathHandler:

@@ -74,7 +74,8 @@ class Caller:
         if role is Role.CUSTOMER and higher_role not in (Role.CUSTOMER, Role.ADMIN):
             # Only an admin has all of a customer's permissions, so neither of these roles is a part of the other.
             raise Forbidden(f"{actor.role.person} cannot act as {Role.read(restriction.role).person}", param="restrict")
-        restricted_actor = Actor(actor, role, actor.source, tenants, types)
+        read_only = actor.read_only or restriction.read_only
+        restricted_actor = Actor(actor, role, actor.source, tenants, types, read_only=read_only)
         self.actor = restricted_actor.within(actor.selected_tenant).within(restriction.selected_tenant)
 
 
@@ -84,6 +85,7 @@ class _Restriction:
     tenants: tuple[str, ...] | None = None
     event_types: tuple[str, ...] | None = None
     selected_tenant: str | None = None
+    read_only: bool = False
 
 
 _RESTRICTION: Final = RequestSchemas().fields(_Restriction)

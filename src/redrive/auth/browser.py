@@ -5,7 +5,7 @@ Requires the ``redrive[console]`` extra. The CSRF check is :func:`redrive.auth.r
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import parse_qsl, quote
 
@@ -19,15 +19,17 @@ from redrive.errors import InvalidInput, PayloadTooLarge
 MAX_FORM_BYTES: Final = 65_536
 
 
-def with_security_headers(send: Send, image_origin: str | None = None) -> Send:
+def with_security_headers(send: Send, image_origin: str | None = None, frame_ancestors: Sequence[str] = ()) -> Send:
     """Wrap ``send`` to add the security headers that a response does not set itself.
 
-    Pages may load images from ``image_origin``, and nothing else from another origin.
+    Pages may load images from ``image_origin``, and nothing else from another origin. Only the sources in
+    ``frame_ancestors`` may show them in a frame.
     """
     image_sources = "'self' data:" if image_origin is None else f"'self' data: {image_origin}"
+    ancestors = " ".join(frame_ancestors) or "'none'"
     defaults = {
         "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-        f"img-src {image_sources}; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+        f"img-src {image_sources}; form-action 'self'; base-uri 'none'; frame-ancestors {ancestors}",
         "x-content-type-options": "nosniff",
         "referrer-policy": "same-origin",
         "cache-control": "no-store",

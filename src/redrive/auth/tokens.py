@@ -32,6 +32,8 @@ PREFIX: Final = "redrive_"
 """Prefix that makes a leaked secret recognizable."""
 _PORTAL_PREFIX: Final = "portal_"
 """Prefix of portal links and sessions, which customers see under the product's own name."""
+_READ_ONLY_PREFIX: Final = "readonly_"
+"""Prefix of read-only portal links and sessions. It is part of the hashed secret, so the holder cannot remove it."""
 TOKEN_TTL_US: Final = 90 * 24 * HOUR
 SESSION_TTL_US: Final = 12 * HOUR
 LINK_TTL_US: Final = HOUR
@@ -225,11 +227,12 @@ class Tokens:
             "operator",
         )
 
-    def create_portal_link(self, name: str, tenant: str, lasts_us: int) -> str:
+    def create_portal_link(self, name: str, tenant: str, lasts_us: int, *, read_only: bool = False) -> str:
         """Return the secret for a single-use link that signs in a tenant's customer. This checks no permissions."""
         grant = (check_label(name, "user"), Role.CUSTOMER, [tenant], None)
         return self._ledger.transact_sync(
-            lambda tx, now: _insert_token(tx, now, "link", grant, now + lasts_us, name)[0], "operator"
+            lambda tx, now: _insert_token(tx, now, "link", grant, now + lasts_us, name, read_only=read_only)[0],
+            "operator",
         )
 
     def sign_in(self, secret: str, *, source: str = "console") -> str:
@@ -255,7 +258,8 @@ class Tokens:
             session_expires_at = now + SESSION_TTL_US if kind == "link" else min(now + SESSION_TTL_US, expires_at)
             parent = row_id if kind == "token" else None
             grant = (name, Role.read(role), _parse_names(tenants), _parse_names(event_types))
-            return _insert_token(tx, now, "session", grant, session_expires_at, name, parent)[0]
+            read_only = _is_read_only(secret)
+            return _insert_token(tx, now, "session", grant, session_expires_at, name, parent, read_only=read_only)[0]
 
         estimated_now = self._ledger.estimate()
         self._ledger.peek_sync(
@@ -290,15 +294,25 @@ class Tokens:
             lambda tx: _get_valid_row(tx, now, secret, source, kinds)
         )
         tenants, event_types = (None if text is None else frozenset(json.loads(text)) for text in restrictions)
-        return Actor(name, Role.read(role), source, tenants, event_types)
+        return Actor(name, Role.read(role), source, tenants, event_types, read_only=_is_read_only(secret))
 
 
 def _parse_names(text: str | None) -> tuple[str, ...] | None:
     return None if text is None else tuple(json.loads(text))
 
 
+def _is_read_only(secret: str) -> bool:
+    return secret.startswith(_READ_ONLY_PREFIX)
+
+
 def _digest(secret: str) -> bytes:
-    return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).digest()
+    """Return the hash under which a secret is stored.
+
+    Releases before 0.8.0 would give a read-only secret full access, so they must not find it. Its hash therefore
+    covers a byte that UTF-8 never contains, and no text that they are given has the same hash.
+    """
+    marker = b"\xff" if _is_read_only(secret) else b""
+    return hashlib.sha256(marker + secret.encode("utf-8", "surrogatepass")).digest()
 
 
 def _insert_token(
@@ -309,11 +323,14 @@ def _insert_token(
     expires_at: int,
     actor: str,
     parent: int | None = None,
+    *,
+    read_only: bool = False,
 ) -> tuple[str, str]:
     """Store a new token, link or session and return (secret, ID)."""
     name, role, *restrictions = grant
     prefix = _PORTAL_PREFIX if role is Role.CUSTOMER and kind != "token" else PREFIX
-    secret, token_id = prefix + secrets.token_urlsafe(32), to_text("tok", secrets.token_bytes(16))
+    secret = (_READ_ONLY_PREFIX if read_only else prefix) + secrets.token_urlsafe(32)
+    token_id = to_text("tok", secrets.token_bytes(16))
     tenants, event_types = (None if restriction is None else json.dumps(restriction) for restriction in restrictions)
     columns = (token_id, kind, _digest(secret), str(name), role.label, tenants, now, str(actor), expires_at, parent)
     tx.run(sql("token_insert"), (*columns, event_types))

@@ -79,6 +79,8 @@ class Http:
             "event_types": None if actor.event_types is None else sorted(actor.event_types),
             "selected_tenant": actor.selected_tenant,
         }
+        if actor.read_only:  # an earlier server refuses this field
+            restricted._restriction["read_only"] = True
         return restricted
 
     def if_match(self, etag: str | None) -> Http:

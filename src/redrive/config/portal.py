@@ -13,6 +13,11 @@ OPTIONS: Final = {
     "color": Option(string, 'Your brand colour, such as ``"#0a7d55"``.', default_text="indigo"),
     "login_url": Option(string, "Your page that creates a portal link. Signed-out visitors are redirected to it."),
     "back_url": Option(string, "Target of a link back to your product."),
+    "embed_origins": Option(
+        lambda raw, name: raw,
+        'Origins of your pages that may show the portal in a frame, such as ``["https://app.example.com"]``.',
+        default_text="none",
+    ),
 }
 
 

@@ -65,17 +65,19 @@ class Actor(str):
         event_types: Filters such as ``order.**``. If set, the actor may access only matching events and their
             deliveries.
         selected_tenant: Tenant chosen with :meth:`within`, or None.
+        read_only: Whether a customer may only view endpoints and deliveries, without their secrets.
 
     Raises:
-        InvalidInput: The name, the source or a filter is invalid.
+        InvalidInput: The name, the source or a filter is invalid, or ``read_only`` is set for staff.
     """
 
-    __slots__ = ("event_types", "role", "selected_tenant", "source", "tenants")
+    __slots__ = ("event_types", "read_only", "role", "selected_tenant", "source", "tenants")
     role: Role
     source: str
     tenants: frozenset[str] | None
     event_types: frozenset[str] | None
     selected_tenant: str | None
+    read_only: bool
 
     def __new__(
         cls,
@@ -84,6 +86,8 @@ class Actor(str):
         source: str = "library",
         tenants: frozenset[str] | None = None,
         event_types: frozenset[str] | None = None,
+        *,
+        read_only: bool = False,
     ) -> Self:
         actor = super().__new__(cls, check_label(name, "actor"))
         actor.role = role
@@ -91,8 +95,11 @@ class Actor(str):
         actor.tenants = name_set(tenants, "tenants")
         actor.event_types = name_set(event_types, "event_types")
         actor.selected_tenant = None
+        actor.read_only = bool(read_only)
         if role is Role.CUSTOMER:
             check_customer_scope(actor.tenants, actor.event_types)
+        elif read_only:
+            raise InvalidInput("read_only requires the customer role", param="read_only", hint="use the viewer role")
         for text in actor.event_types or ():
             EventFilter.parse(text)
         return actor
@@ -108,7 +115,7 @@ class Actor(str):
         if tenant is None:
             return self
         self.check_tenant(check_label(tenant, "tenant"))
-        actor = Actor(self, self.role, self.source, self.tenants, self.event_types)
+        actor = Actor(self, self.role, self.source, self.tenants, self.event_types, read_only=self.read_only)
         actor.selected_tenant = tenant
         return actor
 

@@ -54,12 +54,12 @@ from redrive.webhooks.publish import Event
 class EndpointDeliveries(TenantService):
     """Inspect and resend the deliveries of one tenant's endpoints."""
 
-    @operation(Role.VIEWER, "view the event catalog", BY_TENANT, customers=True)
+    @operation(Role.VIEWER, "view the event catalog", BY_TENANT, customers=True, read_only=True)
     def event_types(self, *, actor: str = "library") -> Sequence[CatalogEntry]:
         """Return the event catalog."""
         return list(self._read(actor, self._template).catalog)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
     def deliveries(
         self,
         endpoint: str | Endpoint,
@@ -109,7 +109,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
     def blockers(self, endpoint: str | Endpoint, *, actor: str = "library") -> Sequence[EndpointBlocker]:
         """List the reasons that an endpoint's events are not being delivered, most severe first."""
         estimate = self._ledger.estimate()
@@ -119,7 +119,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
     def delivery(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
         """Return one delivery."""
 
@@ -129,7 +129,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
         """Return a delivery's attempts, oldest first."""
 
@@ -140,7 +140,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.OPERATOR, "view payloads", BY_TENANT, customers=True)
+    @operation(Role.OPERATOR, "view payloads", BY_TENANT, customers=True, read_only=True)
     def payload(self, delivery_id: str, *, actor: str = "library") -> EventPayload | None:
         """Return a delivery's request body.
 

@@ -38,6 +38,7 @@ _MAX_OVERLAP_US: Final = 30 * DAY
 _REMOVED: Final = "removed through the endpoints API"
 _ENABLED: Final = "enabled through the endpoints API"
 _manages_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True)
+_views_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, read_only=True)
 _Transact = Callable[[str, Callable[[Tx, int], StoredEndpoint]], StoredEndpoint]
 _Edit = Callable[[Tx, int, StoredEndpoint, StoredSecrets], StoredEndpoint]
 
@@ -115,13 +116,13 @@ class Endpoints(EndpointDeliveries):
             self._write(actor, lambda tx, now: store.save_template(tx, now, own_template, switching.SYSTEM_ACTOR))
         return self._change(actor, write)
 
-    @_manages_endpoints
+    @_views_endpoints
     def list(self, *, actor: str = "library") -> Sequence[Endpoint]:
         """Return the tenant's endpoints, oldest first."""
         endpoints = self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant, with_blocker=True))
         return [self._record(stored) for stored in endpoints]
 
-    @_manages_endpoints
+    @_views_endpoints
     def get(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Return one endpoint."""
         return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint, with_blocker=True)))
@@ -307,6 +308,7 @@ class Endpoints(EndpointDeliveries):
         *,
         user: str = "customer",
         expires_in: timedelta | float | str = "15m",
+        read_only: bool = False,
         actor: str = "library",
     ) -> str:
         """Return a link that opens the tenant's portal once, without a login. Redirect your signed-in user to it.
@@ -316,6 +318,7 @@ class Endpoints(EndpointDeliveries):
             user: Name under which the visitor's changes appear in the audit log, and by which you can revoke the link
                 and its session.
             expires_in: Time within which the link must be opened, up to one day.
+            read_only: Let the visitor view endpoints, deliveries and payloads, but not change them or reveal secrets.
             actor: User whose permissions apply. Customers cannot create links.
         """
         self._authorize(actor)
@@ -325,7 +328,8 @@ class Endpoints(EndpointDeliveries):
         base = check_label(portal_url, "portal_url", max_length=2000).rstrip("/")
         if "?" in base or "#" in base:
             raise InvalidInput("portal_url must not have a query or fragment", param="portal_url")
-        return f"{base}/login?token={Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us)}"
+        secret = Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us, read_only=read_only)
+        return f"{base}/login?token={secret}"
 
     def _edit(self, endpoint: str | Endpoint, actor: str, edit: _Edit) -> StoredEndpoint:
         """Replace an endpoint with the result of ``edit``, which runs while it is locked."""

@@ -62,7 +62,8 @@ def customer_actor(identity: object, name: str = "customer") -> Actor:
     """
     with errors_at("the result of resolve_tenant", param="resolve_tenant", kind=ConfigError):
         if isinstance(identity, Actor):
-            return Actor(identity, Role.CUSTOMER, SOURCE, tenants_of(identity), identity.event_types)
+            tenants, event_types = tenants_of(identity), identity.event_types
+            return Actor(identity, Role.CUSTOMER, SOURCE, tenants, event_types, read_only=identity.read_only)
         return Actor(name, Role.CUSTOMER, SOURCE, frozenset({check_label(identity, "tenant")}))
 
 

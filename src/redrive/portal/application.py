@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 from starlette.concurrency import run_in_threadpool
+from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
@@ -25,6 +26,7 @@ from redrive.auth.resolver import is_same_origin
 from redrive.errors import (
     ConfigError,
     Conflict,
+    Forbidden,
     InvalidInput,
     NotFound,
     PayloadTooLarge,
@@ -37,6 +39,7 @@ from redrive.portal import actions, messages, pages
 from redrive.portal.access import Customer, PortalAccess, ResolveTenant
 from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
+from redrive.portal.embedding import Embedding, is_framed
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -100,11 +103,14 @@ class Portal:
         color: Your brand colour, such as ``#0a7d55``. Text colours are adjusted to stay readable.
         resolve_tenant: A sync or async function that takes a Starlette request, and returns the signed-in user's
             tenant or None. To record the user's name in the audit log, return an ``Actor`` with exactly one
-            tenant; it always acts in the customer role. Without this function, only portal links sign visitors in.
+            tenant; it always acts in the customer role, and keeps its ``read_only``. Without this function, only portal
+            links sign visitors in.
         login_url: Your login page. Visitors who are not signed in are redirected to it, with a ``next`` parameter.
         back_url: Target of a link back to your product.
         origin: The portal's public origin, such as ``https://app.example.com``. Required only if a proxy rewrites the
             Host header. An ``https`` origin also marks the session cookie as ``Secure``.
+        embed_origins: Origins of your pages that may show the portal in a frame, such as ``https://app.example.com``,
+            or ``self`` for the portal's own origin. They must be on the portal's site. By default, no page may.
 
     Raises:
         ConfigError: An option is invalid.
@@ -121,10 +127,12 @@ class Portal:
         login_url: str | None = None,
         back_url: str | None = None,
         origin: str | None = None,
+        embed_origins: Sequence[str] = (),
     ) -> None:
         self._app = app
         self._brand = Brand(name, color, logo, back_url, login_url)
         self._access = PortalAccess(app, resolve_tenant, origin)
+        self._embedding = Embedding(embed_origins)
         folder = files("redrive.portal") / "static"
         self._assets = {
             "portal.css": ("text/css", self._brand.palette.encode() + (folder / "portal.css").read_bytes()),
@@ -145,7 +153,8 @@ class Portal:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http":
-            send = with_security_headers(send, self._brand.logo_origin)
+            frame_ancestors = self._embedding.frame_ancestors(Headers(scope=scope))
+            send = with_security_headers(send, self._brand.logo_origin, frame_ancestors)
         await self._router(scope, receive, send)
 
     def _route(self, path: str, handle: Callable[[PageContext], Awaitable[Response]], *methods: str) -> Route:
@@ -187,11 +196,17 @@ class Portal:
         if not names_account and "text/html" in request.headers.get("accept", ""):
             # A browser needs the account in its address bar, for reloads and the back button.
             return RedirectResponse(page.current_url(customer.account), 303)
+        if view.dialog and not form and customer.actor.read_only:  # the operations refuse a submitted form
+            return page.message(messages.READ_ONLY)
 
         def run() -> Response:
             context = CustomerContext(page, self._app.endpoints(customer.tenant), view.dialog, form)
             try:
                 return _submit(view, context) if form else view.page(context)
+            except Forbidden:
+                if not customer.actor.read_only:
+                    raise
+                return page.message(messages.READ_ONLY)
             except NotFound:
                 return page.message(messages.NOT_FOUND)
             except InvalidInput as exc:
@@ -203,7 +218,8 @@ class Portal:
 
     def _ask_to_sign_in(self, page: PageContext) -> Response:
         login_url = self._brand.login_url
-        if login_url is None or page.request.method == "POST":
+        # Login pages usually refuse frames, so a frame gets a link that leaves it.
+        if login_url is None or page.request.method == "POST" or is_framed(page.request.headers):
             return page.message(messages.SIGNED_OUT)
         query = urlencode({"next": page.current_url(None)})
         return RedirectResponse(f"{login_url}{'&' if '?' in login_url else '?'}{query}", 303)

@@ -15,6 +15,7 @@ from redrive.auth.browser import mount_path
 from redrive.portal import formatting, messages
 from redrive.portal.access import ACCOUNT_PARAMETER, Customer
 from redrive.portal.brand import Brand
+from redrive.portal.embedding import is_framed
 
 if TYPE_CHECKING:
     from redrive.endpoints.service import Endpoints
@@ -79,7 +80,14 @@ class PageContext:
 
     def render(self, template: str, **variables: object) -> Response:
         """Render a template inside the layout."""
-        layout = {"brand": self.brand, "customer": self.customer, "href": self.href, "asset": self._asset_url}
+        layout = {
+            "brand": self.brand,
+            "customer": self.customer,
+            "may_change": self.customer is not None and not self.customer.actor.read_only,
+            "is_framed": is_framed(self.request.headers),
+            "href": self.href,
+            "asset": self._asset_url,
+        }
         defaults = {"confirmation": None, "dialog": None, "error": None}
         return HTMLResponse(_templates().get_template(template).render({**layout, **defaults, **variables}))
 

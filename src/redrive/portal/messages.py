@@ -32,6 +32,9 @@ ACCOUNT_CHANGED: Final = ErrorPage(
     "You have switched accounts",
     "Nothing was changed, because this page belongs to a different account. To use it, switch back in {name}.",
 )
+READ_ONLY: Final = ErrorPage(
+    403, "You have read-only access", "Nothing was changed. Ask an administrator of your {name} account for access."
+)
 CHOOSE_ACCOUNT: Final = ErrorPage(409, "Choose an account", "Select the account whose webhooks you want to manage.")
 CROSS_SITE: Final = ErrorPage(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
 BAD_FORM: Final = ErrorPage(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")

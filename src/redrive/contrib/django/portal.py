@@ -41,7 +41,10 @@ def _serve(request: HttpRequest, portal_path: str = "", **_: object) -> HttpResp
         if tenant is None:
             raise PermissionDenied("You do not have permission to manage webhooks.")
         user = (tenant, str(request.user.get_username()))
-    return call_asgi(application, request, request.path.removesuffix(portal_path).rstrip("/"), user=user)
+    response = call_asgi(application, request, request.path.removesuffix(portal_path).rstrip("/"), user=user)
+    if read_config().portal.get("embed_origins"):  # X-Frame-Options cannot name origins, as the portal's policy does
+        response.xframe_options_exempt = True
+    return response
 
 
 async def _customer(request: Request) -> Actor | None:

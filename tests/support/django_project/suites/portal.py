@@ -10,6 +10,7 @@ from django.urls import reverse, reverse_lazy
 
 from redrive import AddressPolicy
 from redrive.contrib.django import app
+from redrive.domain.actor import Actor, Role
 from suites.console import log_in
 
 HOME = "/orgs/acme/webhooks/"
@@ -23,6 +24,10 @@ def tenant_of(request):
 
 def tenant_in_session(request):
     return request.session.get("org", "acme")
+
+
+def read_only_user(request):
+    return Actor(request.user.username, Role.CUSTOMER, tenants=frozenset({"acme"}), read_only=True)
 
 
 class Portal(TransactionTestCase):
@@ -76,3 +81,20 @@ class Portal(TransactionTestCase):
         for options in ({}, {"name": "Shop", "colour": "#000"}, {"name": "Shop", "color": "red"}):
             with self.settings(REDRIVE={"PORTAL": options}), self.assertRaisesMessage(ImproperlyConfigured, "'PORTAL'"):
                 self.client.get(HOME)
+
+    def test_only_an_embeddable_portal_is_exempt_from_x_frame_options(self):
+        for origins, header, ancestors in (([], "DENY", "'none'"), (["self"], None, "'self'")):
+            with (
+                self.settings(REDRIVE={"PORTAL": {**PORTAL, "embed_origins": origins}}),
+                self.modify_settings(MIDDLEWARE={"append": "django.middleware.clickjacking.XFrameOptionsMiddleware"}),
+            ):
+                response = Client().get(HOME)
+            assert response.get("x-frame-options") == header
+            assert response["content-security-policy"].endswith(f"frame-ancestors {ancestors}")
+
+    @override_settings(REDRIVE={"PORTAL": PORTAL, "PORTAL_TENANT": f"{__name__}.read_only_user"})
+    def test_tenant_function_and_link_can_give_read_only_access(self):
+        linked = Client()
+        linked.get(app.endpoints("acme").portal_link(HOME, read_only=True))
+        for client in (log_in("bob"), linked):
+            assert [client.get(HOME + path).status_code for path in ("", "endpoints/new")] == [200, 403]
