@@ -53,6 +53,7 @@ USES = {
     "versioned_events": lambda app: app.publish("order.paid", {}, event_id=2, version=2),
     "delayed_events": lambda app: app.publish("order.paid", {}, event_id=3, delay="1h"),
     "event_schedules": lambda app: app.tenant_schedules.set("report", every="1h", event_type="a", destination="plain"),
+    "version_schemas": lambda app: app.destinations.set_schema("order.paid", {}, version=2),
 }
 FEATURES = {feature.name: feature for feature in features.FEATURES}
 

@@ -148,6 +148,7 @@ def cases(world, tenant):
         "destinations.list": [{}, {"tenant": tenant.name}],
         "destinations.preview_removal": destination(),
         "destinations.schemas": whole_ledger,
+        "destinations.version_schemas": whole_ledger,
         "plans.rules": whole_ledger,
         "plans.preview": [
             *calls_with("selection", *selections, *resends),
@@ -260,7 +261,7 @@ def cases(world, tenant):
         "tokens.revoke_sessions": [{"tenant": tenant.name}, {"tenant": tenant.name, "user": "bob"}],
         "operations.purge": [{"rules": RetentionRules.parse({"delivered": "1d"})}],
         "operations.repair_clock": whole_ledger,
-        "destinations.set_schema": [{"event_type": "order.paid", "schema": {}, "current": None}] * 2,
+        "destinations.set_schema": [{"event_type": "order.paid", "schema": {}, "current": None, "version": 2}] * 2,
         "destinations.add": [
             {"name": "new", "settings": replace(world.settings, allow_http=True), "tenant": tenant.name}
         ],

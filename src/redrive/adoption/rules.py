@@ -45,7 +45,8 @@ _EXEMPT_TABLES: Final = {
     "parked_flow parking_wakeup",
     "only holds work back": "pause endpoint_quota",
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
-    "configuration without addresses or secrets": "policy handler idempotent_handler event_schema endpoint_template",
+    "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "
+    "endpoint_template",
     "statistics": "rejection receiver_duplicate handler_period tenant_minute worker_minute work_counter",
     "the ledger's own state": "ledger_feature schema_migration retention retention_span clock purging",
 }

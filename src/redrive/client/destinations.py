@@ -142,6 +142,11 @@ class RemoteDestinations(RemoteService):
         """Return the payload JSON Schemas, by event type."""
         return {item["event_type"]: item["schema"] for item in self._http.acting_as(actor).pages("/schemas")}
 
+    def version_schemas(self, *, actor: str = "") -> dict[tuple[str, int], Any]:
+        """Return the payload JSON Schemas of single versions, by event type and version."""
+        items = self._http.acting_as(actor).pages("/schemas/versions")
+        return {(item["event_type"], item["version"]): item["schema"] for item in items}
+
     def set_schema(
         self,
         event_type: str,
@@ -150,14 +155,16 @@ class RemoteDestinations(RemoteService):
         actor: str = "",
         reason: str | None = None,
         current: object | None = ...,
+        version: int | None = None,
     ) -> None:
         """Set the JSON Schema against which an event type's payloads are validated before sending. None removes it."""
         http = self._http.acting_as(actor).if_match(None if current is ... else schema_etag(current))
+        fields = {"event_type": event_type, "version": version, "reason": reason}
         if schema is None:
-            http.post("/schemas/remove", {"event_type": event_type, "reason": reason})
+            http.post("/schemas/remove", fields)
             return
         parsed_schema = json.loads(schema) if isinstance(schema, str | bytes) else schema
-        http.post("/schemas", {"event_type": event_type, "schema": parsed_schema, "reason": reason})
+        http.post("/schemas", {**fields, "schema": parsed_schema})
 
     def _post_action(self, name: str, tenant: str, actor: str, action: str, body: dict[str, Any]) -> Any:
         return self._http.acting_as(actor).post(f"{_path(name)}/{action}", {**body, "tenant": _tenant_param(tenant)})

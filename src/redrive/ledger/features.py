@@ -109,6 +109,7 @@ FEATURES: Final = (
         "event_schedules", "0.7.0.dev1", "schedules of events created at run time", False,
         "tenant_schedule", "new.event_type IS NOT NULL", "event_type",
     ),
+    Feature("version_schemas", "0.8.0.dev1", "schemas for single event versions", True, "version_schema"),
 )  # fmt: skip
 
 

@@ -92,7 +92,7 @@ class _RegistryState(NamedTuple):
     """The parts of one registry revision that are cached in full."""
 
     revision: int | None
-    schemas: list[tuple[str, str]]
+    schemas: destinations.SchemaTexts
     credential_scopes: dict[str, str] | None
     """Credential scopes by destination ID. None until a destination is read, because producers do not need them."""
 
@@ -129,13 +129,13 @@ class DestinationCache:
         self._clock = clock
         self._limit = limit
         self._secrets = SecretCache()
-        self._state = _RegistryState(None, [], None)
+        self._state = _RegistryState(None, {}, None)
         self._checked_at = self._invalidated_at = float("-inf")
         """When the ledger was last checked for changes, and when :meth:`invalidate` was last called."""
         self._entries: OrderedDict[str, _CacheEntry] = OrderedDict()
         """Cached destinations by ID, least recently used first."""
-        self._schemas: tuple[list[tuple[str, str]], Schemas] | None = None
-        """The (event type, JSON Schema text) pairs that were last compiled, and the result."""
+        self._schemas: tuple[destinations.SchemaTexts, Schemas] | None = None
+        """The schemas that were last compiled, and the result."""
         self._waiters: list[tuple[str, asyncio.Future[_CacheEntry]]] = []
         """The destination ID and future of each :meth:`load` call that waits for the ``_loader`` task."""
         self._loader: asyncio.Task[None] | None = None
@@ -187,8 +187,8 @@ class DestinationCache:
         texts, cached = self._state.schemas, self._schemas
         if cached is None or cached[0] is not texts:
             schemas = Schemas()
-            for event_type, text in texts:
-                schemas.register(event_type, text)
+            for (event_type, version), text in texts.items():
+                schemas.register(event_type, text, version)
             cached = self._schemas = (texts, schemas)
         return cached[1]
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
-from redrive.domain.values import check_event_type, check_label, check_reason, check_slug
+from redrive.domain.values import check_event_type, check_event_version, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state
@@ -29,7 +29,7 @@ from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import RemovalImpact
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
-from redrive.webhooks.schemas import Schemas
+from redrive.webhooks.schemas import Schemas, schema_name
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signing_config import SigningConfig
@@ -470,6 +470,7 @@ class Destinations:
         actor: str = "library",
         reason: str | None = None,
         current: object | None = ...,
+        version: int | None = None,
     ) -> None:
         """Set the JSON Schema that an event type's payloads must satisfy to be sent.
 
@@ -479,12 +480,14 @@ class Destinations:
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
             current: The schema you last read (None if there was none), to detect a concurrent update.
+            version: The only event version that the schema applies to. By default, it applies to every event whose
+                version has no schema of its own.
 
         Raises:
             Conflict: The stored schema differs from ``current``.
-            InvalidInput: The event type or schema is invalid.
+            InvalidInput: The event type, version or schema is invalid.
         """
-        check_event_type(event_type)
+        name = schema_name(check_event_type(event_type), None if version is None else check_event_version(version))
         text = None
         if schema is not None:
             Schemas().register(event_type, schema)  # type: ignore[arg-type]
@@ -492,19 +495,25 @@ class Destinations:
 
         def write(tx: Tx, now: int) -> None:
             tx.rows(sql("registry_lock"))  # before reading, so that a concurrent change is detected
-            before = dict(destinations_table.schemas(tx)).get(event_type)
+            before = destinations_table.schemas(tx).get((event_type, version))
             if current is not ... and (None if before is None else json.loads(before)) != current:
-                raise Conflict(f"the schema of {event_type} has changed since you loaded it", param="schema")
-            destinations_table.set_schema(tx, event_type, text, now)
-            append_audit(tx, now, actor, "event_type.schema", event_type, reason, before, text)
+                raise Conflict(f"the schema of {name} has changed since you loaded it", param="schema")
+            destinations_table.set_schema(tx, event_type, text, now, version)
+            append_audit(tx, now, actor, "event_type.schema", name, reason, before, text)
 
         self._ledger.transact_sync(write, "operator")
 
     @operation(Role.VIEWER, "view schemas")
     def schemas(self, *, actor: str = "library") -> dict[str, Any]:
-        """Return the JSON Schemas, keyed by event type."""
+        """Return the JSON Schemas of whole event types, keyed by event type."""
         stored = self._ledger.read_sync(destinations_table.schemas)
-        return {event_type: json.loads(text) for event_type, text in stored}
+        return {event_type: json.loads(text) for (event_type, version), text in stored.items() if version is None}
+
+    @operation(Role.VIEWER, "view schemas")
+    def version_schemas(self, *, actor: str = "library") -> dict[tuple[str, int], Any]:
+        """Return the JSON Schemas of single versions, keyed by event type and version."""
+        stored = self._ledger.read_sync(destinations_table.schemas)
+        return {(name, version): json.loads(text) for (name, version), text in stored.items() if version is not None}
 
     def _set_enabled(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
         def write(tx: Tx, now: int) -> str:

@@ -1,4 +1,4 @@
-"""Optional JSON Schemas per event type. A payload that fails validation is never sent.
+"""Optional JSON Schemas per event type and version. A payload that fails validation is never sent.
 
 Schemas use Draft 2020-12, in which ``format`` is only an annotation. References must resolve within the schema; nothing
 is fetched.
@@ -19,14 +19,24 @@ if TYPE_CHECKING:
     from redrive.webhooks.schema import CompiledSchema
 
 
+def schema_name(event_type: str, version: int | None) -> str:
+    """Name an event type or one of its versions, for messages and the audit log."""
+    return event_type if version is None else f"{event_type} version {version}"
+
+
 class Schemas:
-    """The compiled schemas, by event type. An event type without one is not checked."""
+    """The compiled schemas, by event type and version.
+
+    A version without a schema of its own is checked against its type's schema, if there is one.
+    """
 
     def __init__(self) -> None:
-        self._compiled: dict[str, CompiledSchema] = {}
+        self._compiled: dict[tuple[str, int | None], CompiledSchema] = {}
 
-    def register(self, event_type: str, schema: Mapping[str, Any] | bool | str | bytes) -> None:
-        """Compile a schema, given as a value or JSON text, for an event type. Replaces any previous schema.
+    def register(
+        self, event_type: str, schema: Mapping[str, Any] | bool | str | bytes, version: int | None = None
+    ) -> None:
+        """Compile a schema, given as a value or JSON text, for an event type or version. Replaces any previous one.
 
         Raises :class:`InvalidInput` if it is not a Draft 2020-12 schema, has an external or unresolvable reference or
         an invalid pattern, or recurses infinitely.
@@ -34,26 +44,27 @@ class Schemas:
         from redrive.webhooks.schema import CompiledSchema
 
         name = check_event_type(event_type)
-        self._compiled[name] = CompiledSchema(schema)
+        self._compiled[name, version] = CompiledSchema(schema)
 
     def __contains__(self, event_type: object) -> bool:
-        return event_type in self._compiled
+        return any(name == event_type for name, _ in self._compiled)
 
-    def check(self, event_type: str, body: bytes) -> str | None:
+    def check(self, event_type: str, body: bytes, version: int | None = None) -> str | None:
         """Return None if the payload is valid or has no schema, otherwise a description of the error. Never raises.
 
         The description has a path of limited length and the failed keyword, such as ``$.items[3].price: minimum``. It
         never includes payload values, and property names that are not in the schema appear as ``*``. Invalid JSON and
         duplicate keys give ``$: not JSON``.
         """
-        compiled = self._compiled.get(event_type)
+        compiled = self._compiled.get((event_type, version)) or self._compiled.get((event_type, None))
         return None if compiled is None else compiled.check(body)
 
     def refuse_invalid(self, events: Iterable[EventToInsert]) -> None:
         """Raise :class:`PayloadInvalid` for the first event whose payload does not match its schema."""
         for event in events:
-            error_location = self.check(event.event_type, event.payload)
+            error_location = self.check(event.event_type, event.payload, event.version)
             if error_location is not None:
+                name = schema_name(event.event_type, event.version)
                 raise PayloadInvalid(
-                    f"the payload does not match the schema of {event.event_type}, at {error_location}", param="payload"
+                    f"the payload does not match the schema of {name}, at {error_location}", param="payload"
                 )

@@ -178,6 +178,12 @@ def rotate_secret(caller: Caller, given: RotateSecretRequest) -> TaggedResponse[
 # Event schemas
 
 
+_SchemaVersion = Annotated[
+    int | None,
+    field_doc("The only event version that the schema applies to. Null means every version without its own schema."),
+]
+
+
 @dataclass(frozen=True, slots=True)
 class EventSchema:
     """The JSON Schema against which an event type's payloads are validated before sending."""
@@ -185,6 +191,7 @@ class EventSchema:
     event_type: str
     schema: Any
     etag: str
+    version: int | None = None
 
 
 def list_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]:
@@ -193,8 +200,15 @@ def list_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]
     return paginate(schemas, given, lambda entry: entry.event_type)
 
 
-def _with_etag(event_type: str, schema: Any) -> EventSchema:
-    return EventSchema(event_type, schema, schema_etag(schema))
+def list_version_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]:
+    """List the payload schemas of single versions of event types."""
+    stored = caller.app.destinations.version_schemas(actor=caller.actor)
+    schemas = (_with_etag(name, schema, version) for (name, version), schema in stored.items())
+    return paginate(schemas, given, lambda entry: f"{entry.event_type} {entry.version:05}")
+
+
+def _with_etag(event_type: str, schema: Any, version: int | None = None) -> EventSchema:
+    return EventSchema(event_type, schema, schema_etag(schema), version)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -203,6 +217,7 @@ class NewSchema:
 
     event_type: str
     schema: Annotated[Any, field_doc("JSON Schema (2020-12) of the payload.")]
+    version: _SchemaVersion = None
     reason: WhyNot = None
 
 
@@ -212,16 +227,22 @@ def set_schema(caller: Caller, given: NewSchema) -> EventSchema:
     A delivery that fails validation is dead-lettered as `payload_invalid` instead of being sent. Send If-Match to
     detect concurrent changes.
     """
-    _set_schema(caller, given.event_type, canonical_json(given.schema).decode(), given.reason)
-    return _with_etag(given.event_type, given.schema)
+    _set_schema(caller, given.event_type, given.version, canonical_json(given.schema).decode(), given.reason)
+    return _with_etag(given.event_type, given.schema, given.version)
 
 
-def _set_schema(caller: Caller, event_type: str, schema: str | None, reason: str | None) -> None:
-    stored_schema = caller.app.destinations.schemas(actor=caller.actor).get(event_type)
+def _set_schema(caller: Caller, event_type: str, version: int | None, schema: str | None, reason: str | None) -> None:
+    destinations = caller.app.destinations
+    if version is None:
+        stored_schema = destinations.schemas(actor=caller.actor).get(event_type)
+    else:
+        stored_schema = destinations.version_schemas(actor=caller.actor).get((event_type, version))
     is_missing = stored_schema is None and caller.if_match != schema_etag(None)
     check_match(caller, None if is_missing else schema_etag(stored_schema), "the schema")
     expected_schema = ... if caller.if_match is None else stored_schema
-    caller.app.destinations.set_schema(event_type, schema, actor=caller.actor, reason=reason, current=expected_schema)
+    destinations.set_schema(
+        event_type, schema, actor=caller.actor, reason=reason, current=expected_schema, version=version
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -229,6 +250,7 @@ class RemoveSchemaRequest:
     """A request to remove an event type's schema."""
 
     event_type: str
+    version: _SchemaVersion = None
     reason: WhyNot = None
 
 
@@ -241,7 +263,7 @@ class RemoveSchemaResponse:
 
 def remove_schema(caller: Caller, given: RemoveSchemaRequest) -> RemoveSchemaResponse:
     """Remove an event type's payload schema."""
-    _set_schema(caller, given.event_type, None, given.reason)
+    _set_schema(caller, given.event_type, given.version, None, given.reason)
     return RemoveSchemaResponse(given.event_type)
 
 
@@ -255,6 +277,7 @@ ROUTES: Final = (
     service_route("POST", "/destinations/{destination}/enable", enable_destination, DestinationService.enable),
     service_route("POST", "/destinations/{destination}/disable", disable_destination, DestinationService.disable),
     service_route("GET", "/schemas", list_schemas, DestinationService.schemas),
+    service_route("GET", "/schemas/versions", list_version_schemas, DestinationService.version_schemas),
     service_route("POST", "/schemas", set_schema, DestinationService.set_schema, edits=True),
     service_route("POST", "/schemas/remove", remove_schema, DestinationService.set_schema, edits=True),
 )

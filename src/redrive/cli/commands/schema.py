@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
-from typing import Annotated
+from itertools import starmap
+from typing import Annotated, Any
 
 import typer
 
@@ -13,9 +15,18 @@ from redrive.cli.values import read_payload
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, NotFound
+from redrive.webhooks.schemas import MAX_SCHEMA_BYTES, schema_name
 
 group = typer.Typer(help="Manage the JSON Schemas that validate event payloads.", no_args_is_help=True)
 EventType = Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")]
+SchemaVersion = Annotated[
+    int | None,
+    typer.Option(
+        "--payload-version",
+        help="The only event version that the schema applies to (default: every version without its own schema)",
+        metavar="N",
+    ),
+]
 
 
 def set_(
@@ -23,55 +34,69 @@ def set_(
     event_type: EventType,
     schema: Annotated[str, typer.Argument(help="JSON Schema (2020-12), @FILE, or - for stdin", metavar="SCHEMA")],
     reason: WhyNot = None,
+    version: SchemaVersion = None,
 ) -> int | None:
-    """Set or replace the JSON Schema of an event type.
+    """Set or replace the JSON Schema of an event type, or of one of its versions.
 
     A delivery whose payload fails validation is dead-lettered as payload_invalid instead of being sent.
 
     Example: redrive destination schema set order.paid @order-paid.schema.json
     """
-    from redrive.webhooks.schemas import MAX_SCHEMA_BYTES
-
     body = as_utf8(read_payload(schema, MAX_SCHEMA_BYTES, "schema", None))
     try:
         text = body.decode("utf-8")
     except UnicodeDecodeError:
         raise InvalidInput("the schema is not UTF-8", param="schema") from None
-    session.backend().destinations.set_schema(event_type, text, actor=session.actor, reason=reason)
+    session.backend().destinations.set_schema(event_type, text, actor=session.actor, reason=reason, version=version)
     if session.out.is_table:
-        session.out.line(f"payloads of {event_type} must satisfy the schema from now on")
+        session.out.line(f"payloads of {schema_name(event_type, version)} must satisfy the schema from now on")
     else:
-        session.out.document({"event_type": event_type, "schema": json.loads(text)})
+        session.out.document(_record(event_type, version, json.loads(text)))
     return 0
 
 
 def list_(session: CliSession) -> int | None:
-    """List the event types that have a schema."""
-    schemas = session.backend().destinations.schemas()
+    """List the event types and versions that have a schema."""
+    destinations = session.backend().destinations
+    records = [{"event_type": name, "schema": schema} for name, schema in destinations.schemas().items()]
+    with contextlib.suppress(NotFound):  # an API server before 0.8.0 has no such route
+        records += [_record(*key, schema) for key, schema in destinations.version_schemas().items()]
+    records.sort(key=lambda record: (record["event_type"], record.get("version", 0)))
     if not session.out.is_table:
-        session.out.records({"event_type": name, "schema": schemas[name]} for name in sorted(schemas))
+        session.out.records(records)
         return 0
-    if not schemas:
+    if not records:
         session.out.note("no event type has a schema: payloads are sent as they are published")
         return 0
-    rows = [(name, json.dumps(schemas[name])[:200]) for name in sorted(schemas)]
+    rows = [
+        (schema_name(record["event_type"], record.get("version")), json.dumps(record["schema"])[:200])
+        for record in records
+    ]
     session.out.table(("EVENT TYPE", "SCHEMA"), rows)
     return 0
 
 
-def remove(session: CliSession, event_type: EventType, reason: WhyNot = None) -> int | None:
-    """Remove an event type's schema: its payloads are no longer checked."""
-    destinations = session.backend().destinations
-    schemas = destinations.schemas()
-    if event_type not in schemas:
-        hint = did_you_mean(event_type, schemas, "see: redrive destination schema list")
-        raise NotFound(f"event type {event_type!r} has no schema", param="event_type", hint=hint)
-    destinations.set_schema(event_type, None, actor=session.actor, reason=reason)
+def remove(
+    session: CliSession, event_type: EventType, reason: WhyNot = None, version: SchemaVersion = None
+) -> int | None:
+    """Remove the schema of an event type, or of one of its versions."""
+    destinations, name = session.backend().destinations, schema_name(event_type, version)
+    names = (
+        list(destinations.schemas()) if version is None else list(starmap(schema_name, destinations.version_schemas()))
+    )
+    if name not in names:
+        hint = did_you_mean(name, names, "see: redrive destination schema list")
+        raise NotFound(f"event type {name!r} has no schema", param="event_type", hint=hint)
+    destinations.set_schema(event_type, None, actor=session.actor, reason=reason, version=version)
     if session.out.is_table:
-        session.out.line(f"payloads of {event_type} are no longer checked")
+        session.out.line(f"payloads of {name} are no longer checked" + ("" if version is None else " separately"))
     else:
-        session.out.document({"event_type": event_type, "schema": None})
+        session.out.document(_record(event_type, version, None))
     return 0
+
+
+def _record(event_type: str, version: int | None, schema: object) -> dict[str, Any]:
+    return {"event_type": event_type, "schema": schema} | ({} if version is None else {"version": version})
 
 
 command(group, "set", settings=("actor",), changes=True)(set_)

@@ -19,7 +19,12 @@ INSERT INTO {schema}.subscription (destination_id, filter) VALUES ($1::text, $2:
 DELETE FROM {schema}.subscription WHERE destination_id = $1::text
 
 -- name: event_schema_list
-SELECT event_type, schema FROM {schema}.event_schema ORDER BY event_type COLLATE "C"
+-- The schemas of event types, which have no version, and of single versions.
+SELECT event_type, version, schema FROM (
+  SELECT event_type, NULL AS version, schema FROM {schema}.event_schema
+  UNION ALL
+  SELECT event_type, version, schema FROM {schema}.version_schema) AS s
+ORDER BY event_type COLLATE "C", coalesce(version, 0)
 
 -- name: event_schema_set (postgres)
 INSERT INTO {schema}.event_schema (event_type, schema, updated_at) VALUES ($1::text, $2::text, $3::bigint)
@@ -31,6 +36,14 @@ ON CONFLICT (event_type) DO UPDATE SET schema = ?2, updated_at = ?3
 
 -- name: event_schema_remove
 DELETE FROM {schema}.event_schema WHERE event_type = $1::text
+
+-- name: version_schema_set
+INSERT INTO {schema}.version_schema (event_type, version, schema, updated_at)
+VALUES ($1::text, $2::integer, $3::text, $4::bigint)
+ON CONFLICT (event_type, version) DO UPDATE SET schema = excluded.schema, updated_at = excluded.updated_at
+
+-- name: version_schema_remove
+DELETE FROM {schema}.version_schema WHERE event_type = $1::text AND version = $2::integer
 
 -- name: policy_find
 SELECT spec FROM {schema}.policy WHERE version = $1::bigint

@@ -206,17 +206,22 @@ def last_test(tx: Tx, destination_id: str, since: int) -> StoredTestResult | Non
     return StoredTestResult(rows[0][0], bool(json.loads(rows[0][1] or "{}").get("ok"))) if rows else None
 
 
-def schemas(tx: Tx) -> list[tuple[str, str]]:
-    """Return all stored (event type, JSON Schema) pairs."""
-    return [(row[0], row[1]) for row in tx.rows(sql("event_schema_list"))]
+SchemaTexts = dict[tuple[str, int | None], str]
+"""JSON Schemas by event type and version. The version is None for the schema of a whole type."""
 
 
-def set_schema(tx: Tx, event_type: str, schema: str | None, now: int) -> None:
-    """Set or (with None) remove an event type's schema."""
+def schemas(tx: Tx) -> SchemaTexts:
+    """Return all stored JSON Schemas."""
+    return {(event_type, version): text for event_type, version, text in tx.rows(sql("event_schema_list"))}
+
+
+def set_schema(tx: Tx, event_type: str, schema: str | None, now: int, version: int | None = None) -> None:
+    """Set or (with None) remove the schema of an event type, or of one of its versions."""
+    key = (event_type,) if version is None else (event_type, version)
     if schema is None:
-        tx.run(sql("event_schema_remove"), (event_type,))
+        tx.run(sql("event_schema_remove") if version is None else sql("version_schema_remove"), key)
     else:
-        tx.run(sql("event_schema_set"), (event_type, schema, now))
+        tx.run(sql("event_schema_set") if version is None else sql("version_schema_set"), (*key, schema, now))
     bump_revision(tx)
 
 

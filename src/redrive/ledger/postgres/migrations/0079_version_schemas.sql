@@ -1,0 +1,15 @@
+-- Schemas for single versions of an event type, and idempotency keys of endpoints. Older releases keep working until a
+-- version has a schema. See ledger/features.py.
+
+CREATE TABLE {schema}.version_schema (
+  event_type text    NOT NULL,
+  version    integer NOT NULL,
+  schema     text    NOT NULL,
+  updated_at bigint  NOT NULL,
+  PRIMARY KEY (event_type, version)
+);
+
+ALTER TABLE {schema}.managed_endpoint ADD COLUMN idempotency_key text;
+ALTER TABLE {schema}.managed_endpoint ADD COLUMN request_digest text;  -- of the arguments that the key was first used with
+
+{record version_schemas}
