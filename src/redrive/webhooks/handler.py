@@ -158,7 +158,8 @@ class WebhookHandler:
             )
         except Undecodable:
             return _UNDECODABLE
-        error_location = self._catalog.loaded_schemas().check(lease.event_type or "", body)
+        version = event_version_of(lease.options)
+        error_location = self._catalog.loaded_schemas().check(lease.event_type or "", body, version)
         if error_location is not None:
             _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, error_location)
             return _PAYLOAD_INVALID
