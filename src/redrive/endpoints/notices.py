@@ -1,32 +1,35 @@
-"""The jobs that tell the application when an endpoint's health changes."""
+"""The jobs or events that tell the application when an endpoint's health changes."""
 
 from __future__ import annotations
 
-import contextlib
 import logging
+import secrets
 import threading
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from redrive.domain.values import duration_us
-from redrive.endpoints.store import StoredEndpoint, find_endpoint
-from redrive.errors import InvalidInput, NotFound
+from redrive.endpoints.store import StoredEndpoint, list_endpoints
+from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
-from redrive.producer.notices import enqueue_notice
+from redrive.producer.notices import enqueue_notice, publish_notice
 from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.webhooks.publish import Event
 
 if TYPE_CHECKING:
     from redrive.worker.jobs import JobHandler
 
+HEALTH_EVENT_PREFIX: Final = "redrive.endpoint."
+"""A notice's event type is this prefix and its status."""
 _log = logging.getLogger("redrive.webhooks")
 
 
 def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler | None, stop: threading.Event) -> bool:
-    """Enqueue a job for each endpoint whose health has changed since its last notice, and return whether any has."""
+    """Send a notice for each endpoint whose health has changed since its last one, and return whether any was sent."""
     thresholds = (duration_us(template.failing_after), MIN_FAILURES)
 
     def find_changed(tx: Tx) -> dict[str, str]:
@@ -35,7 +38,10 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
 
     def notify(tx: Tx, now: int, tenant: str, endpoint_id: str) -> bool:
         tx.rows(sql("destination_lock"), (endpoint_id,))
-        endpoint = find_endpoint(tx, tenant, endpoint_id, with_blocker=True)
+        matches = list_endpoints(tx, tenant, endpoint_id, with_blocker=True)
+        if not matches:  # the endpoint has just been removed
+            return False
+        (endpoint,) = matches
         status = _record_change(tx, endpoint, thresholds)
         if status is None:
             return False
@@ -48,18 +54,34 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
             "reason": "blocked" if endpoint.blocker else endpoint.disabled_reason,
             "failing_since": None if endpoint.failing_since is None else format_iso(endpoint.failing_since),
         }
-        enqueue_notice(ledger, tx, now, handler=handler or str(template.notify), tenant=tenant, payload=payload)
+        if (destination := template.notify_destination) is None:
+            enqueue_notice(ledger, tx, now, handler=handler or str(template.notify), tenant=tenant, payload=payload)
+        else:
+            event_type = HEALTH_EVENT_PREFIX + status
+            event_id, sequence = (event_type, secrets.token_hex(16)), HEALTH_EVENT_PREFIX + endpoint_id
+            event = Event(event_type, payload, event_id, tenant, destination=destination, sequence=sequence)
+            publish_notice(ledger, tx, now, event)
         return True
 
     has_notified = False
+    errors: dict[str, RedriveError] = {}
     for endpoint_id, tenant in ledger.read_sync(find_changed).items():
         if stop.is_set():
             break
         try:
-            with contextlib.suppress(NotFound):  # the endpoint has just been removed
-                has_notified |= ledger.transact_sync(partial(notify, tenant=tenant, endpoint_id=endpoint_id), "enqueue")
-        except InvalidInput as exc:  # such as settings that only a newer version can read
-            _log.warning("cannot enqueue the health notice of endpoint %s yet: %s", endpoint_id, exc)
+            has_notified |= ledger.transact_sync(partial(notify, tenant=tenant, endpoint_id=endpoint_id), "enqueue")
+        except (InvalidInput, NotFound) as exc:  # settings that only a newer version can read, or no recipient
+            errors[endpoint_id] = exc
+    for endpoint_id, error in list(errors.items())[:1]:
+        _log.warning(
+            "cannot send the health notice of endpoint %s yet (%d waiting in total): %s%s",
+            endpoint_id,
+            len(errors),
+            error.message,
+            "; add that destination or correct endpoint_template.notify_destination"
+            if error.param == "destination"
+            else "",
+        )
     return has_notified
 
 

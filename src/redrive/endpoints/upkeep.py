@@ -37,7 +37,7 @@ def check_template(
         raise ConfigError(
             f"endpoint_template.notify names handler {template.notify!r}, which this application does not have",
             param="endpoint_template",
-            hint="register that handler, or correct its name",
+            hint="register that handler, or correct its name; to notify a destination, set notify_destination instead",
         )
 
 
@@ -53,7 +53,8 @@ def maintain(ledger: Ledger, handlers: Mapping[str, JobHandler], stop: threading
     """Enqueue due notices, apply the stored template and expire old events. Return whether a notice was due."""
     stored = ledger.peek_sync(stored_template)
     template = stored or DEFAULT_TEMPLATE
-    has_notified = template.notify is not None and send_notices(ledger, template, handlers.get(template.notify), stop)
+    has_recipient = template.notify is not None or template.notify_destination is not None
+    has_notified = has_recipient and send_notices(ledger, template, handlers.get(template.notify or ""), stop)
     if stored is not None:
         _update_endpoints(ledger, stored, stop)
     interval_s = min(_EXPIRY_TURN_S, template.policy.max_age / 1e6 / 10)

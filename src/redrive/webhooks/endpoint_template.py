@@ -14,7 +14,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, OnUnknown, Policy, policy_from_table
-from redrive.domain.values import check_event_type, check_slug, duration_us, long_duration_us, seconds
+from redrive.domain.values import check_event_type, check_label, check_slug, duration_us, long_duration_us, seconds
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -217,6 +217,11 @@ class EndpointTemplate:
     notify: str | None = option(
         None, optional(_read_handler), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
     )
+    notify_destination: str | None = option(
+        None,
+        optional(check_label),
+        "Name of the destination that receives the notices as ``redrive.endpoint.*`` events, instead of ``notify``.",
+    )
     failing_after: _Duration = option(
         "15m", _read_period, "Duration of failures without a success before the ``failing`` notice."
     )
@@ -229,6 +234,8 @@ class EndpointTemplate:
     def __post_init__(self) -> None:
         for name, read in TEMPLATE_OPTIONS.items():
             object.__setattr__(self, name, read(getattr(self, name), name))
+        if self.notify is not None and self.notify_destination is not None:
+            raise InvalidInput("set either notify or notify_destination, not both", param="notify_destination")
         self.apply(DestinationSettings(_ANY_URL))  # validates ca_file and proxy_authorization
 
     @classmethod
@@ -279,8 +286,9 @@ class EndpointTemplate:
             | ({} if entry.example is None else {"example": json.loads(entry.example)})
             for entry in self.catalog
         }
-        if not self.headers:
-            del table["headers"]  # older workers then compute the same text and digest
+        for name in ("headers", "notify_destination"):
+            if not table[name]:
+                del table[name]  # older workers then compute the same text and digest
         return json.dumps(table)
 
 
