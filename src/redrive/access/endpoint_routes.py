@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from redrive.access.declaration import RouteDeclaration, get, post
 
@@ -11,7 +11,7 @@ _ENDPOINT: Final = "/endpoints/{endpoint}"
 _DELIVERY: Final = "/endpoints/deliveries/{delivery}"
 ENDPOINT_ROUTES: Final[Mapping[str, RouteDeclaration]] = {
     "list": get("/endpoints", "list_endpoints"),
-    "create": post("/endpoints", "create_endpoint"),
+    "create": post("/endpoints", "create_endpoint", idempotent_with="idempotency_key"),
     "get": get(_ENDPOINT, "show_endpoint"),
     "update": RouteDeclaration("PATCH", _ENDPOINT, "update_endpoint"),
     "disable": post(f"{_ENDPOINT}/disable", "disable_endpoint"),
@@ -34,4 +34,10 @@ ENDPOINT_ROUTES: Final[Mapping[str, RouteDeclaration]] = {
 }
 """Routes by method name. The wrapper of a method without a result contains ``true``."""
 NOT_IDEMPOTENT: Final = frozenset({"create", "remove", "rotate_secret", "send_example", "resend"})
-"""The methods that must not be repeated after an unknown outcome."""
+"""The methods that must not be repeated after an unknown outcome, unless they have an idempotency key."""
+
+
+def is_repeatable(method_name: str, arguments: Mapping[str, Any]) -> bool:
+    """Return whether a call of a method may be repeated after an unknown outcome."""
+    key_name = ENDPOINT_ROUTES[method_name].idempotent_with
+    return method_name not in NOT_IDEMPOTENT or (key_name is not None and arguments.get(key_name) is not None)

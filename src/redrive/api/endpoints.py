@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, get_origin
 
 from redrive.access import lookup
 from redrive.access.declaration import RouteDeclaration, request_fields, type_hints
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES, NOT_IDEMPOTENT
+from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
 from redrive.api.authorization import NAME_SCHEMA, Caller
 from redrive.api.derived import argument_descriptions, method_description, response_class
 from redrive.api.descriptions import find_description
@@ -69,7 +69,7 @@ def _build_view(method: Callable[..., Any], route: RouteDeclaration) -> Callable
 
     def view(caller: Caller, given: Any) -> Any:
         arguments = {parameter.name: getattr(given, name) for name, parameter in parameters.items()}
-        with non_idempotent_write(repeatable=method.__name__ not in NOT_IDEMPOTENT):
+        with non_idempotent_write(repeatable=is_repeatable(method.__name__, arguments)):
             result = method(caller.app.endpoints(given.tenant), **arguments, actor=caller.actor)
         if response_type is None:
             return result

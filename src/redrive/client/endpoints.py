@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin
 
 from redrive.access.declaration import request_fields, type_hints
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES, NOT_IDEMPOTENT
+from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
 from redrive.client.http import Http
 from redrive.client.records import decode
 from redrive.domain.identity import is_id
@@ -40,7 +40,7 @@ def _remote(method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[Re
         if route.method == "GET":
             response = http.get(path, **fields)
         else:
-            response = http.post(path, fields, repeat=method.__name__ not in NOT_IDEMPOTENT, method=route.method)
+            response = http.post(path, fields, repeat=is_repeatable(method.__name__, arguments), method=route.method)
         if result_type is type(None):
             return None
         if get_origin(result_type) is Sequence:
@@ -78,8 +78,9 @@ def _encode(name: str, value: Any) -> Any:
 class RemoteEndpoints(ReportsWrongTypes):
     """Blocking client for :class:`~redrive.endpoints.service.Endpoints`, which documents the arguments.
 
-    ``create``, ``remove``, ``rotate_secret``, ``send_example`` and ``resend`` are not repeated if the response is
-    lost. :class:`~redrive.errors.RateLimited` is raised at once, with its ``retry_after_s``.
+    ``remove``, ``rotate_secret``, ``send_example``, ``resend`` and ``create`` without an ``idempotency_key`` are not
+    repeated if the response is lost. :class:`~redrive.errors.RateLimited` is raised at once, with its
+    ``retry_after_s``.
     """
 
     def __init__(self, http: Http, tenant: str | int | None) -> None:

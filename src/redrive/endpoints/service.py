@@ -61,6 +61,7 @@ class Endpoints(EndpointDeliveries):
         description: str = "",
         secret: str | None = None,
         signatures: Sequence[str] | None = None,
+        idempotency_key: str | None = None,
         actor: str = "library",
     ) -> Endpoint:
         """Add an endpoint, and return it with its signing secret.
@@ -73,9 +74,12 @@ class Endpoints(EndpointDeliveries):
             description: A note of up to 200 characters.
             secret: An existing signing secret, which can be any text. By default, a ``whsec_`` secret is generated.
             signatures: Names of signature formats, instead of the template's. Customers cannot set this.
+            idempotency_key: Makes the call safe to repeat. If one of the tenant's endpoints was created with this key,
+                it is returned with its current settings and secret.
             actor: Name recorded in the audit log.
 
         Raises:
+            Conflict: The idempotency key was used with different arguments.
             ForbiddenAddress: SSRF protection blocks the URL.
             InvalidInput: An argument is invalid.
             QuotaExceeded: The tenant has reached its ``max_endpoints``.
@@ -90,6 +94,10 @@ class Endpoints(EndpointDeliveries):
         def write(tx: Tx, now: int) -> Endpoint:
             template = self._template(tx)
             filters = inputs.read_event_types(() if event_types is None else event_types, template.catalog)
+            arguments = (target.address, sorted(filters), sorted(custom_headers), note, own_signatures)
+            key = None if idempotency_key is None else store.CreationKey.of(idempotency_key, *arguments)
+            if key is not None and (existing := store.find_created(tx, self.tenant, key)):
+                return self._record(existing, self._reveal_secret(tx, now, existing, actor))
             inputs.read_secret(signing_secret, own_signatures or template.signatures, self._config.signing.schemes)
             if len(store.list_endpoints(tx, self.tenant)) >= template.max_endpoints:
                 raise QuotaExceeded(
@@ -107,6 +115,8 @@ class Endpoints(EndpointDeliveries):
             settings = template.apply(settings, own_signatures=bool(own_signatures))
             details = (note, int(target.has_credentials), int(bool(own_signatures)), template.digest)
             tx.run(sql("endpoint_save"), (endpoint_id, *details))
+            if key is not None:
+                tx.run(sql("endpoint_key_save"), (endpoint_id, *key))
             name = f"endpoint-{endpoint_id[-10:]}"
             insert_destination(tx, now, endpoint_id, settings, tenant=self.tenant, name=name, actor=actor, reason=None)
             return self._record(find_endpoint(tx, self.tenant, endpoint_id), signing_secret)
@@ -262,10 +272,7 @@ class Endpoints(EndpointDeliveries):
         """
 
         def write(tx: Tx, now: int) -> str:
-            stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
-            secret = self._secrets(tx, stored).resolve(stored.settings.secrets[0].ref)
-            append_audit(tx, now, actor, "endpoint.secret_revealed", stored.id)
-            return secret.reveal().decode()
+            return self._reveal_secret(tx, now, find_endpoint(tx, self.tenant, endpoint, lock=True), actor)
 
         return self._change(actor, write)
 
@@ -373,6 +380,11 @@ class Endpoints(EndpointDeliveries):
         names = read_signatures(signatures)
         check_known(names, self._config.signing.schemes)
         return names
+
+    def _reveal_secret(self, tx: Tx, now: int, endpoint: StoredEndpoint, actor: str) -> str:
+        secret = self._secrets(tx, endpoint).resolve(endpoint.settings.secrets[0].ref)
+        append_audit(tx, now, actor, "endpoint.secret_revealed", endpoint.id)
+        return secret.reveal().decode()
 
     def _secrets(self, tx: Tx, endpoint: StoredEndpoint) -> StoredSecrets:
         return StoredSecrets.load(tx, self._config.signing.keys, self.tenant, endpoint.id)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
 from collections.abc import Mapping, Sequence
@@ -15,6 +16,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, is_id, to_text
 from redrive.domain.ordering import sequence_id
+from redrive.domain.values import check_label
 from redrive.endpoints.inputs import EndpointUrl, display_url
 from redrive.endpoints.records import Endpoint, EndpointDelivery
 from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
@@ -173,6 +175,32 @@ def find_endpoint(
     if not matches:
         raise NotFound("there is no such endpoint", param="endpoint", hint="pass the id of one of the listed endpoints")
     return matches[0]
+
+
+class CreationKey(NamedTuple):
+    """The idempotency key of a request to create an endpoint, and a digest of the request's arguments."""
+
+    key: str
+    request_digest: str
+
+    @classmethod
+    def of(cls, key: str, *arguments: object) -> CreationKey:
+        """Build the key of a request. The digest is not encrypted, so ``arguments`` must contain no secret."""
+        return cls(check_label(key, "idempotency_key"), hashlib.sha256(json.dumps(arguments).encode()).hexdigest())
+
+
+def find_created(tx: Tx, tenant: str, key: CreationKey) -> StoredEndpoint | None:
+    """Return and lock the endpoint that has this key. Raises :class:`Conflict` if it came from other arguments."""
+    prefer_index_scans(tx)
+    for endpoint_id, request_digest in tx.rows(sql("endpoint_key_find"), (tenant, f"%{REMOVED_SUFFIX}%", key.key)):
+        if request_digest != key.request_digest:
+            raise Conflict(
+                f"the idempotency key was already used to create endpoint {endpoint_id} with different arguments",
+                param="idempotency_key",
+                hint="nothing was created; use a new key for another endpoint, or update that endpoint",
+            )
+        return find_endpoint(tx, tenant, endpoint_id, lock=True, with_blocker=True)
+    return None
 
 
 def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> tuple[int, DeliveryView, StoredEndpoint]:

@@ -30,6 +30,17 @@ ON CONFLICT (destination_id) DO UPDATE
 SET description = excluded.description, url_credentials = excluded.url_credentials,
     own_signatures = excluded.own_signatures, template = excluded.template
 
+-- name: endpoint_key_save
+-- $1 destination $2 idempotency key $3 request digest
+UPDATE {schema}.managed_endpoint SET idempotency_key = $2::text, request_digest = $3::text WHERE destination_id = $1::text
+
+-- name: endpoint_key_find
+-- The endpoint that a tenant created with an idempotency key, unless it was removed.
+-- $1 tenant $2 LIKE pattern of a removed name $3 idempotency key
+SELECT d.destination_id, e.request_digest FROM {schema}.destination d CROSS JOIN {schema}.managed_endpoint e
+WHERE d.tenant = $1::text AND d.name NOT LIKE $2::text AND e.destination_id = d.destination_id
+  AND e.idempotency_key = $3::text
+
 -- name: endpoint_template_find
 SELECT spec FROM {schema}.endpoint_template
 
