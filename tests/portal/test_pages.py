@@ -252,3 +252,15 @@ def test_only_the_logo_may_come_from_another_origin(shop):
     page = Visitor(shop.app, logo=shop.hooks.url("/logo.png")).get("/")
     assert f"img-src 'self' data: {shop.hooks.url('')};" in page.headers["content-security-policy"]
     assert page.headers["content-security-policy"].count("http") == 1
+
+
+@pytest.mark.slow
+def test_catalog_examples_and_deliveries_have_the_event_version(shop):
+    shop.configure(event_types={"order.paid": {"version": 2}})
+    endpoint = shop.acme.create(shop.hooks.url("/"))
+    with shop.application() as web_process:  # it has only the stored template
+        visitor = Visitor(web_process)
+        assert "<dt>Version</dt><dd>2</dd>" in visitor.post(f"/endpoints/{endpoint.id}/example").text
+        assert all("Version 2" in visitor.get(path).text for path in ("/events", f"/endpoints/{endpoint.id}"))
+    shop.work()
+    assert [headers["redrive-event-version"] for _, headers, _ in shop.hooks.seen] == ["2"]

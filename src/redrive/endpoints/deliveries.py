@@ -179,7 +179,8 @@ class EndpointDeliveries(TenantService):
         entry = _choose_example(stored, template.catalog, event_type)
         body = entry.example or json.dumps({"type": entry.name, "example": True})
         key = (*EXAMPLE_KEY, secrets.token_hex(16))
-        request = self._config.publish_request(Event(entry.name, body, key, self.tenant, destination=stored.id))
+        event = Event(entry.name, body, key, self.tenant, destination=stored.id, version=entry.version)
+        request = self._config.publish_request(event)
 
         def write(tx: Tx, now: int) -> EndpointDelivery:
             spend_quota(tx, now, self.tenant, "resends", template.resend_limit)

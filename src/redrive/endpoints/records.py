@@ -102,6 +102,8 @@ class EndpointDelivery(Record):
     """ID of the failed delivery that must be sent before this pending one."""
     is_delayed: bool = False
     """Whether the event was published for a time that has not come yet. It cannot be resent until then."""
+    event_version: int | None = None
+    """Version of the payload's format, if the event has one."""
 
     @classmethod
     def of(
@@ -124,6 +126,7 @@ class EndpointDelivery(Record):
             created_at=view.first_queued_at,
             blocked_by=blocked_by,
             is_delayed=is_delayed,
+            event_version=view.event_version,
         )
 
 

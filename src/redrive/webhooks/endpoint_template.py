@@ -14,7 +14,15 @@ from redrive.domain.gates import Rate
 from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, OnUnknown, Policy, policy_from_table
-from redrive.domain.values import check_event_type, check_label, check_slug, duration_us, long_duration_us, seconds
+from redrive.domain.values import (
+    check_event_type,
+    check_event_version,
+    check_label,
+    check_slug,
+    duration_us,
+    long_duration_us,
+    seconds,
+)
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -44,11 +52,13 @@ class CatalogEntry(Record):
         name: Event type, such as ``order.paid``.
         description: When the event is published.
         example: An example of its payload as JSON text, if there is one.
+        version: The payload's current version, with which examples are sent, if it has one.
     """
 
     name: str
     description: str = ""
     example: str | None = None
+    version: int | None = None
 
 
 def _read_policy(raw: Any, name: str) -> Policy:
@@ -138,7 +148,7 @@ def _read_catalog(raw: Any, name: str) -> tuple[CatalogEntry, ...]:
             check_event_type(event_type, name),
             **read_table(
                 {"description": details} if isinstance(details, str) else details,
-                {"description": string, "example": _read_example},
+                {"description": string, "example": _read_example, "version": check_event_version},
                 f'{name}."{event_type}"',
                 listing='quote each event type, as in [endpoint_template.event_types."order.paid"]; valid options',
             ),
@@ -161,7 +171,7 @@ class EndpointTemplate:
     event_types: Mapping[str, Any] | tuple[CatalogEntry, ...] = option(
         (),
         _read_catalog,
-        "The event catalog: a ``description`` and an ``example`` payload for each event type.",
+        "The event catalog: a ``description``, an ``example`` payload and a ``version`` for each event type.",
         default_text="none, so any filter is accepted",
     )
     policy: Policy = option(WEBHOOKS, _read_policy, "Retry policy.", default_text="24 attempts over 2.8 to 5.6 days")
@@ -279,14 +289,16 @@ class EndpointTemplate:
 
     @cached_property
     def spec(self) -> str:
-        """The template as JSON text, in the form that :meth:`parse` reads."""
+        """The template as JSON text, in the form that :func:`stored_template` reads."""
         table = {name: _to_json_value(getattr(self, name)) for name in TEMPLATE_OPTIONS}
         table["event_types"] = {
             entry.name: {"description": entry.description}
             | ({} if entry.example is None else {"example": json.loads(entry.example)})
             for entry in self.catalog
         }
-        for name in ("headers", "notify_destination"):
+        # Older releases ignore an unknown option, but refuse an unknown key in the catalog.
+        table["event_versions"] = {entry.name: entry.version for entry in self.catalog if entry.version is not None}
+        for name in ("headers", "notify_destination", "event_versions"):
             if not table[name]:
                 del table[name]  # older workers then compute the same text and digest
         return json.dumps(table)
@@ -314,7 +326,10 @@ def stored_template(tx: Tx) -> EndpointTemplate | None:
 @lru_cache(maxsize=4)
 def _from_spec(spec: str) -> EndpointTemplate:
     """Parse a stored template, ignoring options that a newer release has added."""
-    return EndpointTemplate(**{name: value for name, value in json.loads(spec).items() if name in TEMPLATE_OPTIONS})
+    table = json.loads(spec)
+    for event_type, version in table.get("event_versions", {}).items():
+        table["event_types"][event_type]["version"] = version
+    return EndpointTemplate(**{name: value for name, value in table.items() if name in TEMPLATE_OPTIONS})
 
 
 DEFAULT_TEMPLATE: Final = EndpointTemplate()
