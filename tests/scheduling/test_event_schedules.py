@@ -1,6 +1,7 @@
 """Schedules that publish an event, in an application without handlers."""
 
 import json
+import re
 
 import pytest
 
@@ -40,6 +41,7 @@ def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saa
     path, headers, body = saas.hooks.seen[0]
     assert (path, headers["redrive-event-type"], headers["redrive-event-version"]) == ("/jobs", "report.due", "2")
     assert json.loads(body).keys() == {"days", "due"}
+    assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:00:00Z", json.loads(body)["due"])  # RFC 3339
 
 
 @pytest.mark.slow

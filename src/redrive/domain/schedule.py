@@ -132,7 +132,10 @@ def starts_at(schedule: Schedule, due: int) -> int:
     return due + int.from_bytes(digest[:8], "big") % spread
 
 
-def format_due_time(us: int) -> str:
-    """Format a due time for keys and payloads, as in ``2026-08-21T02:00Z``. Seconds are omitted if zero."""
+def format_due_time(us: int, *, with_seconds: bool = False) -> str:
+    """Format a due time for keys and payloads, as in ``2026-08-21T02:00Z``.
+
+    Seconds are omitted if zero, unless ``with_seconds`` requests them, as RFC 3339 does.
+    """
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=us)
-    return moment.strftime("%Y-%m-%dT%H:%M:%SZ" if us % (60 * SECOND) else "%Y-%m-%dT%H:%MZ")
+    return moment.strftime("%Y-%m-%dT%H:%M:%SZ" if with_seconds or us % (60 * SECOND) else "%Y-%m-%dT%H:%MZ")

@@ -18,11 +18,10 @@ from redrive.webhooks.publish import Event
 def scheduled_event(schedule: Schedule, due_at: int) -> Event:
     """Describe the event for a scheduled run, keyed by the schedule's name and nominal due time."""
     assert schedule.event_type is not None
-    due = format_due_time(due_at)
     return Event(
         event_type=schedule.event_type,
-        payload={**schedule.payload, "due": due},
-        event_id=("redrive", "scheduled", schedule.name, due),
+        payload={**schedule.payload, "due": format_due_time(due_at, with_seconds=True)},
+        event_id=("redrive", "scheduled", schedule.name, format_due_time(due_at)),
         tenant=schedule.tenant,
         destination=schedule.destination,
         version=schedule.version,
