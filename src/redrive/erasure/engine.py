@@ -27,6 +27,7 @@ from redrive.erasure.remainders import find_remainders, remainder
 from redrive.erasure.replays import find_replays
 from redrive.erasure.rules import ARCHIVES, STEPS
 from redrive.erasure.state import KINDS, ErasureState
+from redrive.erasure.work import erase_late_deliveries
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.pauses import ERASURE_REASON, create_pause
@@ -145,6 +146,22 @@ class TenantEraser:
             return self._archives.erase(erasure.tenant, erasure.actor, erasure.reason)
         except RedriveError as exc:
             return ErasureStepResult(waiting_for=f"the archives: {exc}")
+
+
+def erase_late_publishes(ledger: Ledger, tenant: str) -> None:
+    """Delete the events that were addressed to a tenant's destinations before its erasure, but committed after it."""
+
+    def write(tx: Tx, now: int) -> None:
+        prefer_index_scans(tx)
+        erasure = _lock(tx, tenant)
+        if erasure.finished_at is not None:
+            tx.post(sql("purge_begin"))
+            erase_late_deliveries(tx, now, erasure)
+            tx.post(sql("purge_end"))
+            _save(tx, erasure, now)
+
+    if ledger.read_sync(lambda tx: tx.rows(sql("erase_late_deliveries"), (tenant, CHUNK_SIZE))):
+        ledger.transact_sync(write, "purge")
 
 
 def _check_erasable(tenant: str) -> None:

@@ -65,6 +65,19 @@ def erase_deliveries(tx: Tx, now: int, erasure: ErasureState) -> bool:
     if not deliveries:
         return False
     erasure.cursor = max(deliveries)
+    _erase(tx, now, erasure, deliveries)
+    return len(deliveries) == erasure.chunk
+
+
+def erase_late_deliveries(tx: Tx, now: int, erasure: ErasureState) -> None:
+    """Delete the webhooks for erased destinations, and their events. A new tenant of the same name keeps its work."""
+    rows = tx.rows(sql("erase_late_deliveries"), (erasure.tenant, erasure.chunk))
+    if rows:
+        _erase(tx, now, erasure, {row[1]: _TenantDelivery._make(row[1:]) for row in rows})
+        erasure.count("events", deletion.erase_events(tx, now, {row[0] for row in rows}))
+
+
+def _erase(tx: Tx, now: int, erasure: ErasureState, deliveries: dict[int, _TenantDelivery]) -> None:
     _stop(tx, now, erasure, deliveries)
     ended = [seq for seq, _, _ in tx.rows(sql("purge_lock"), (int_array(tx, deliveries),))]
     if len(ended) < len(deliveries):
@@ -75,7 +88,6 @@ def erase_deliveries(tx: Tx, now: int, erasure: ErasureState) -> bool:
     for name in sorted({deliveries[seq].destination for seq in ended if deliveries[seq].has_job_destination}):
         if not tx.rows(sql("destination_has_delivery"), (name,)):
             erase_unused_scope(tx, now, erasure, Gate(GateKind.DESTINATION, name))
-    return len(deliveries) == erasure.chunk
 
 
 def _stop(tx: Tx, now: int, erasure: ErasureState, deliveries: dict[int, _TenantDelivery]) -> None:

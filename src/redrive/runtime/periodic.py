@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
+from redrive.domain.units import DAY
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
@@ -56,6 +57,8 @@ RETENTION_INTERVAL_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
 SCHEDULE_INTERVAL_S: Final = 1.0
 TENANT_SCHEDULES_INTERVAL_S: Final = 1.5
+_LATE_PUBLISH_US: Final = 7 * DAY
+"""Time after an erasure during which workers look for publishes that committed too late for it."""
 _PURGE_SLICE_S: Final = 0.05
 """Seconds after which a run of retention or of an erasure starts no further transaction."""
 
@@ -99,7 +102,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         ),
         _Endpoints(app),
         _Erasures(app),
-        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
+        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_deliveries, app))),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FailureCounter(ledger, FAILURES_INTERVAL_S),
         WakeupRepairer(ledger),
@@ -149,6 +152,17 @@ def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
     target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
     receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
     return partial(AlertDuty, app.ledger, receiver, app.random)
+
+
+def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:
+    """Hold, release or delete the deliveries that missed a change to their destination."""
+    app.destinations.reconcile(stop)
+    erased_after = app.ledger.estimate() - _LATE_PUBLISH_US
+    for (tenant,) in app.ledger.peek_sync(lambda tx: tx.rows(sql("erase_late_tenants"), (erased_after,))):
+        from redrive.erasure.engine import erase_late_publishes
+
+        if not stop.is_set():
+            erase_late_publishes(app.ledger, tenant)
 
 
 def _expire_leftover_archives(app: Application, stop: threading.Event) -> bool:

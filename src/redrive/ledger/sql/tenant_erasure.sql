@@ -198,3 +198,21 @@ UPDATE {schema}.foreign_queue SET stalls = NULL WHERE replace(stalls, $1::text, 
 
 -- name: erase_any_tombstone
 SELECT 1 FROM {schema}.identity WHERE purged_at IS NOT NULL AND length(payload_hash) > 0 LIMIT 1
+
+-- name: erase_late_tenants
+-- Recently erased tenants that have deliveries. Erasures from before the upgrade that added this check are left out,
+-- because an upgrade must not delete more. $1 finished after
+SELECT e.tenant FROM {schema}.tenant_erasure e
+WHERE e.finished_at > $1::bigint
+  AND e.finished_at >= (SELECT applied_at FROM {schema}.schema_migration WHERE name = 'version_schemas')
+  AND (SELECT 1 FROM {schema}.delivery d WHERE d.tenant = e.tenant LIMIT 1) IS NOT NULL
+
+-- name: erase_late_deliveries
+-- Among the tenant's oldest deliveries, the webhooks whose destination no longer exists. The columns are the event and
+-- those of erase_deliveries_next. $2 limit
+SELECT d.event_seq, d.seq, d.key, d.handler, d.destination,
+       (SELECT max(x.dead_letter) FROM {schema}.dead_letter x WHERE x.seq = d.seq AND x.state || '' = 'open')
+FROM (SELECT event_seq, seq, key, handler, destination FROM {schema}.delivery
+      WHERE (tenant, seq) > ($1::text, 0) AND tenant <= $1::text ORDER BY tenant, seq LIMIT $2::bigint) AS d
+WHERE d.handler = 'webhook' AND d.event_seq IS NOT NULL
+  AND (SELECT count(*) FROM {schema}.destination t WHERE t.destination_id = d.destination) = 0
