@@ -340,3 +340,17 @@ def test_client_creates_read_only_links_and_acts_as_a_read_only_customer(saas, c
     assert acme.get(endpoint, actor=viewer).id == endpoint.id
     with pytest.raises(Forbidden):
         acme.reveal_secret(endpoint, actor=viewer)
+
+
+@pytest.mark.slow
+def test_client_repeats_a_creation_that_has_an_idempotency_key(saas, connect, monkeypatch):
+    write = Endpoints._write
+
+    def write_and_disconnect_once(*args):
+        monkeypatch.setattr(Endpoints, "_write", write)
+        write(*args)
+        raise LedgerUnavailable("the connection was lost during the commit")
+
+    monkeypatch.setattr(Endpoints, "_write", write_and_disconnect_once)
+    endpoint = connect().endpoints().create(saas.hooks.url("/acme"), idempotency_key="sign-up")
+    assert [saas.acme.reveal_secret(stored) for stored in saas.acme.list()] == [endpoint.secret]

@@ -73,7 +73,7 @@ def test_commands_set_list_and_remove_a_versions_schema(saas):
         return run("destination", "schema", *arguments, "--ledger", saas.url, "-o", "json")
 
     schema("set", "order.paid", "{}", "--payload-version", "2")
-    assert json.loads(schema("list").out) == [{"event_type": "order.paid", "schema": {}, "version": 2}]
+    assert json.loads(schema("list").out)["items"] == [{"event_type": "order.paid", "schema": {}, "version": 2}]
     assert [schema("remove", "order.paid", *option).code == 0 for option in ((), ("--payload-version", "2"))] == [
         False,
         True,
