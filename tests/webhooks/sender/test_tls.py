@@ -45,6 +45,8 @@ from tests.support.sender_rig import (
 from tests.support.services.needs import required
 from tests.support.wording import mentions
 
+from redrive.webhooks.sender.pool import Pools
+
 SERVE = [ReadRequest(), Send(OK)]
 
 
@@ -393,3 +395,26 @@ def test_large_bodies_pass_through_tls_unchanged(run, keys):
         result = run(send_once(request(target, body), resolver=FakeResolver(**NAMES)))
     assert isinstance(result, Response)
     assert server.requests[0].endswith(b"\r\n\r\n" + body)
+
+
+@both_loops
+def test_send_that_is_cancelled_as_its_connection_opens_leaves_nothing_to_close(run, keys, monkeypatch):
+    async def main():
+        opened = Pools.opened
+
+        def open_and_cancel(pools, connection):
+            opened(pools, connection)
+            asyncio.get_running_loop().call_soon(sending.cancel)
+
+        monkeypatch.setattr(Pools, "opened", open_and_cancel)
+        with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
+            sender = Sender(resolver=FakeResolver(**NAMES))
+            sending = asyncio.create_task(
+                sender.send(request(https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))))
+            )
+            with pytest.raises(asyncio.CancelledError):
+                await sending
+            await sender.close()
+            assert sender.connections == 0
+
+    run(main())

@@ -242,7 +242,7 @@ class Dialler:
             # The transport now owns the socket and closes it on every path.
             await loop.create_connection(lambda: protocol, sock=sock)
         except BaseException as exc:
-            connection.abort()
+            connection.abandon()
             if isinstance(exc, OSError):
                 raise _dial_error(Phase.CONNECT, _connect_fault(exc), _errno_name(exc)) from None
             raise

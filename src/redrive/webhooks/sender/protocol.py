@@ -151,6 +151,12 @@ class SenderConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
+    def abandon(self) -> None:
+        """Close and forget a connection whose opening was interrupted. uvloop never reports that it has closed one."""
+        self.abort()
+        self._transport = None
+        self.pools.closed(self)
+
     def close(self) -> None:
         """Close an idle or finished connection gracefully, freeing its slot immediately."""
         transport = self._transport
