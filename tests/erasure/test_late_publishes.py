@@ -23,5 +23,8 @@ def test_late_webhooks_are_deleted_and_a_new_tenant_of_the_name_keeps_its_work(s
     run_duties(saas.app, DutyKind.HOLDS)
     with psycopg.connect(saas.url) as connection:
         assert connection.execute("SELECT count(*) FROM redrive.dead_letter").fetchone() == (0,)
-        assert connection.execute("SELECT event_key FROM redrive.event ORDER BY event_seq").fetchall() == [("unsent",), ("1",)]
+        assert connection.execute("SELECT event_key FROM redrive.event ORDER BY event_seq").fetchall() == [
+            ("unsent",),
+            ("1",),
+        ]
     assert saas.received() == [saas.app.operations.show(kept).id]

@@ -14,7 +14,8 @@ from redrive.ledger.tables.event_targets import resolve_destinations
 from redrive.ledger.tx import Tx
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.producer.producer import MIB
-from redrive.webhooks.publish import Event, FanOut, fan_out_callback, prepare_event
+from redrive.webhooks.catalog import FanOut
+from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 from redrive.worker.jobs import JobHandler
 
 
