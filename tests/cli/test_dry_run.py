@@ -268,6 +268,8 @@ def check_administration(cli: Operator) -> None:
     cli(f"token revoke {cli('token create --role viewer')['id']}")
     cli.fails("token create --role viewr")
     cli.fails("token revoke tok_x")
+    cli("token portal-link /portal --tenant acme --read-only")
+    cli.fails("token portal-link /portal --tenant acme --for 2d")
     cli("token revoke-sessions --tenant acme")
     cli.fails("token revoke-sessions")
     for line in ("init", "ledger migrate", "ledger verify", "ledger purge --retention delivered=1d"):

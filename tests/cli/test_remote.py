@@ -124,6 +124,7 @@ def test_every_command_works_over_the_api_or_requires_database_access(
     assert [destination["name"] for destination in remote.same("destination", "list", "--removed")["items"]] == [
         "lost~removed"
     ]
+    remote("token", "portal-link", "/portal", "--tenant", "acme", "--read-only")
     remote("token", "revoke-sessions", "--user", "bob")
     for name, arguments in DATABASE_ONLY_COMMANDS.items():
         refused = remote(*name.split(), *arguments, code=2).err.splitlines()

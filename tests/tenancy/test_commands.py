@@ -96,7 +96,7 @@ COMMANDS = {
 }
 """Arguments that aim each command at a tenant's objects."""
 TESTED_BELOW = {"purge", "sweep run", "sweep confirm", "sweep resume", "tune", "enqueue", "publish", "destination add"}
-TESTED_BELOW |= {"retention uninstall", "token revoke-sessions"}
+TESTED_BELOW |= {"retention uninstall", "token portal-link", "token revoke-sessions"}
 LEDGER_WIDE = {
     *("audit checkpoint", "audit export", "audit list", "audit verify", "backup", "check", "config", "dead import"),
     *("doctor", "envelope list", "figures", "init", "ledger copy", "ledger reopen", "limit list", "metrics", "migrate"),
@@ -302,6 +302,14 @@ def test_sweep_plans_and_reports_list_only_the_selected_tenant(world, cli, monke
         output = ok(*shlex.split(line), "-o", "json").out
         assert ("acme" in output, "zenith" in output) == (True, False)
         assert "zenith" in ok(*shlex.split(line), "-o", "json", "--all-tenants").out
+
+
+def test_portal_link_opens_only_the_named_tenant(world, cli):
+    for flags in ((), ("--read-only",)):
+        url = ok("token", "portal-link", "/portal", "--tenant", "acme", *flags, "-o", "json").json["url"]
+        session = world.app.tokens.sign_in(url.partition("token=")[2], source="portal")
+        visitor = world.app.tokens.authenticate(session, source="portal")
+        assert (visitor.tenants, visitor.read_only) == ({"acme"}, bool(flags))
 
 
 def test_revoking_sessions_stays_in_the_selected_tenant(world, cli, monkeypatch):

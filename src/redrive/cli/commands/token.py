@@ -133,6 +133,33 @@ def revoke(
     return 0
 
 
+def portal_link(
+    session: CliSession,
+    portal_url: Annotated[str, typer.Argument(help="URL or path at which the portal is served", metavar="PORTAL_URL")],
+    tenant: Annotated[str, typer.Option("--tenant", help="Tenant whose portal the link opens", metavar="TENANT")],
+    user: Annotated[
+        str, typer.Option("--user", help="Name under which the visitor's changes are audited", metavar="NAME")
+    ] = "customer",
+    expires_in: Annotated[
+        str, typer.Option("--for", help="Time within which the link must be opened, up to 1d", metavar="TIME")
+    ] = "15m",
+    read_only: Annotated[
+        bool, typer.Option("--read-only", help="Refuse the visitor's changes, and hide signing secrets")
+    ] = False,
+) -> int | None:
+    """Create a link that opens a tenant's portal once, and print it.
+
+    Example: redrive token portal-link https://webhooks.example.com --tenant acme --read-only
+    """
+    endpoints = session.backend().endpoints(tenant)
+    url = endpoints.portal_link(portal_url, user=user, expires_in=expires_in, read_only=read_only, actor=session.actor)
+    if session.out.is_table:
+        session.out.raw(url)
+    else:
+        session.out.document({"url": url})
+    return 0
+
+
 def revoke_sessions(
     session: CliSession,
     tenant: Annotated[
@@ -170,4 +197,5 @@ def revoke_sessions(
 command(group, "create", settings=("actor",), changes=True)(create)
 command(group, "list")(list_)
 command(group, "revoke", settings=("actor",), changes=True)(revoke)
+command(group, "portal-link", settings=("actor",), changes=True)(portal_link)
 command(group, "revoke-sessions", settings=("actor",), changes=True)(revoke_sessions)
