@@ -115,7 +115,7 @@ def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redr
             expected.add(name)
     assert recorded(app) == expected
     app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
-    register(app, "0.7.0")
+    register(app, "0.8.0")
     for name in USES.keys() - expected:
         USES[name](app)
     assert recorded(app) == USES.keys()
