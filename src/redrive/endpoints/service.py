@@ -25,6 +25,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
+from redrive.process.dry_run import describe_change
 from redrive.webhooks import removal, switching
 from redrive.webhooks.endpoint_template import own_headers, stored_template
 from redrive.webhooks.privileged_settings import may_set_all
@@ -335,6 +336,7 @@ class Endpoints(EndpointDeliveries):
         base = check_label(portal_url, "portal_url", max_length=2000).rstrip("/")
         if "?" in base or "#" in base:
             raise InvalidInput("portal_url must not have a query or fragment", param="portal_url")
+        describe_change(f"create a {'read-only ' if read_only else ''}link to the portal of tenant {self.tenant}")
         secret = Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us, read_only=read_only)
         return f"{base}/login?token={secret}"
 
