@@ -53,6 +53,7 @@ USES = {
     "versioned_events": lambda app: app.publish("order.paid", {}, event_id=2, version=2),
     "delayed_events": lambda app: app.publish("order.paid", {}, event_id=3, delay="1h"),
     "event_schedules": lambda app: app.tenant_schedules.set("report", every="1h", event_type="a", destination="plain"),
+    "internal_destinations": lambda app: app.destinations.add("jobs", DestinationSettings(HOOK), internal=True),
 }
 FEATURES = {feature.name: feature for feature in features.FEATURES}
 
@@ -114,7 +115,7 @@ def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redr
             expected.add(name)
     assert recorded(app) == expected
     app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
-    register(app, "0.7.0")
+    register(app, "0.8.0")
     for name in USES.keys() - expected:
         USES[name](app)
     assert recorded(app) == USES.keys()

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.cli_rig import receiver
 
-from redrive import AddressPolicy, Redrive, RedriveError
+from redrive import AddressPolicy, DestinationSettings, Redrive, RedriveError
 from redrive.domain.actor import Actor, Role
 from redrive.testing import Clock
 
@@ -87,3 +87,11 @@ def concurrently(*calls):
 
     with ThreadPoolExecutor(len(calls)) as pool:
         return list(pool.map(run, calls))
+
+
+def add_internal(saas, name="jobs", path="/jobs", **settings):
+    """Register an internal destination for ``jobs.**`` at the rig's receiver."""
+    defaults = {"event_types": ("jobs.**",), "allow_http": True}
+    return saas.app.destinations.add(
+        name, DestinationSettings(saas.hooks.url(path), **defaults | settings), internal=True
+    )

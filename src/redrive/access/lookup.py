@@ -22,8 +22,9 @@ from redrive.domain.actor import (
 )
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, runs_user_code
 from redrive.domain.identity import from_text
+from redrive.domain.internal import NO_OWNER
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries import timeline
@@ -190,9 +191,12 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
 
     If ``tenant`` is None, a name is searched in all of the actor's tenants, and raises :class:`InvalidInput` if several
     use it. If it is ``DEFAULT_TENANT``, a name is searched only in the actor's only tenant, or else in ``default``.
+    An internal destination is in scope only if all tenants are, and its name then takes precedence.
     """
     tenant_scope = resolve_tenants(actor, tenant)
     row = destinations.find(tx, name) if name.startswith("dst_") else None
+    if row is None and tenant_scope is None:
+        row = destinations.find_by_name(tx, NO_OWNER, name)
     if (
         row is not None
         and (tenant_scope is None or row.tenant in tenant_scope)
@@ -210,6 +214,12 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
             hint="add --tenant, or use the destination's ID; a filter such as --event-type can select all tenants",
         )
     return rows[0] if rows else None
+
+
+def find_internal(tx: Tx, name: str) -> DestinationRow | None:
+    """Return the internal destination with this ID or name. Any actor may use it to select or publish its own jobs."""
+    row = destinations.find(tx, name) if name.startswith("dst_") else None
+    return row if row is not None and row.is_internal else destinations.find_by_name(tx, NO_OWNER, name)
 
 
 def resolve_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow:
@@ -241,11 +251,11 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
     """
     if name == NO_DESTINATION_LABEL:
         return NO_DESTINATION
-    row = find_destination(tx, actor, name, tenant) if name else None
-    if row is None or row.destination_id == name:
+    row = (find_destination(tx, actor, name, tenant) or find_internal(tx, name)) if name else None
+    if row is None or row.destination_id == name or (row.is_internal and runs_user_code(handler or WEBHOOK)):
         return name
     # In a search across all tenants, a tenant's webhook destination may have the same name as a job destination.
-    if resolve_tenants(actor, tenant) is None and row.tenant != "default" and handler != WEBHOOK:
+    if resolve_tenants(actor, tenant) is None and row.tenant not in ("default", NO_OWNER) and handler != WEBHOOK:
         if not gate_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
             return row.destination_id
         if handler is not None:

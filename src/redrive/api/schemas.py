@@ -92,9 +92,10 @@ def _destination_schema(schema_of: Of) -> dict[str, Any]:
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
     state = {"origin": origin, "enabled": BOOLEAN, "disabled_why": NULLABLE_TEXT, **times, "receiver_duplicates": COUNT}
     settings = {name: shape.nullable for name, shape in setting_parsers().items() if name != "url"}
-    flags = {"removed": BOOLEAN, "is_endpoint": BOOLEAN}
+    flags = {"removed": BOOLEAN, "is_endpoint": BOOLEAN, "is_internal": BOOLEAN}
     schema = required_object({**identity, **state, **flags, "etag": TEXT, **settings}, "A webhook destination.")
-    for name in ("credential_scope", "signatures", "is_endpoint"):  # omitted when they have their default
+    # These are omitted when they have their default.
+    for name in ("credential_scope", "signatures", "is_endpoint", "is_internal"):
         schema["required"].remove(name)
     return schema
 

@@ -11,6 +11,7 @@ import typer
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import is_http_job
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import Record
@@ -132,7 +133,7 @@ def _gate_from_options(options: Mapping[str, Any]) -> Gate:
     kind = selected_options[0]
     if kind == "everything":
         return Gate(GateKind.ALL)
-    check = check_slug if kind == "handler" else check_label
+    check = check_slug if kind == "handler" and not is_http_job(options[kind]) else check_label
     return Gate(GateKind[kind.upper()], check(options[kind], kind))
 
 

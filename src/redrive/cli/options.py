@@ -164,7 +164,7 @@ OPTIONS: Final[Mapping[str, Any]] = {
     "certificate": _text_option(
         "--certificate",
         _RESPONSE_PANEL,
-        "Outcome of a TLS certificate error: permanent or retryable (default: permanent)",
+        "Outcome of a TLS certificate error: permanent or retryable (default: permanent, or retryable if internal)",
         "OUTCOME",
     ),
     "excerpt": _option(

@@ -13,9 +13,11 @@ from redrive.client.policies import encode_policy
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.etags import schema_etag
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.values import utc_us
 from redrive.webhooks.destinations import Destination, Destinations
+from redrive.webhooks.internal_settings import internal_settings
 from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DestinationSettings
@@ -53,10 +55,14 @@ class RemoteDestinations(RemoteService):
         tenant: str = DEFAULT_TENANT,
         actor: str = "",
         reason: str | None = None,
+        internal: bool = False,
     ) -> Destination:
         """Register a destination."""
         owner = None if tenant == "default" else tenant
-        body = {"name": name, "tenant": owner, "settings": _encode_settings(settings), "reason": reason}
+        encoded = _encode_settings(internal_settings(settings) if internal else settings)
+        body: dict[str, Any] = {"name": name, "tenant": owner, "settings": encoded, "reason": reason}
+        if internal:  # older servers reject this field
+            body["internal"] = True
         return _decode_destination(self._http.acting_as(actor).post("/destinations", body))
 
     def update(
@@ -169,7 +175,7 @@ def _path(name: str) -> str:
 
 def _tenant_param(tenant: str) -> str | None:
     """Return the tenant to send, or None if the caller left the argument at its default."""
-    return None if tenant is DEFAULT_TENANT else tenant
+    return None if tenant is DEFAULT_TENANT or tenant == NO_OWNER else tenant
 
 
 def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:

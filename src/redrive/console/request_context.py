@@ -21,6 +21,7 @@ from redrive.console import formatting
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import GateKind, LiteralGate
 from redrive.domain.hints import HintBuilder
+from redrive.domain.internal import NO_OWNER
 from redrive.errors import RedriveError
 from redrive.hints import current_hints
 from redrive.insight.bounded_queries import BoundedQueries
@@ -305,7 +306,7 @@ class UserContext(RequestContext):
 
     def tenant_option(self, destination: str) -> list[str]:
         """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""
-        if destination not in self.destinations:
+        if destination not in self.destinations or self.destinations[destination][0] == NO_OWNER:
             return []
         return [f"--tenant {formatting.shell_quote(self.destinations[destination][0])}"]
 

@@ -6,6 +6,9 @@ from typing import Final
 
 WEBHOOK: Final = "webhook"
 """The handler that sends events."""
+HTTP_JOB_PREFIX: Final = "http/"
+"""Prefix of the handlers of HTTP jobs, which are events sent to an internal destination. Each event type has its own
+handler name, so that it is paused, limited and reported separately. No registered handler can contain a slash."""
 SWEEP: Final = "sweep"
 """The handler that starts scheduled cleanup sweeps. Its payload names a cleanup policy."""
 CLEANUP: Final = "cleanup"
@@ -22,17 +25,27 @@ OWN_RETENTION: Final = "ledger"
 """Name of the built-in cleanup policy for ledger retention."""
 
 
+def is_http_job(handler: str) -> bool:
+    """Return whether a handler stands for one event type of the internal destinations."""
+    return handler.startswith(HTTP_JOB_PREFIX)
+
+
+def executor_of(handler: str) -> str:
+    """Return the name under which workers register the code that runs a handler's deliveries."""
+    return WEBHOOK if is_http_job(handler) else handler
+
+
 def runs_user_code(handler: str, destination: str = "") -> bool:
     """Return whether a handler runs application code, which can crash the process or have unreported side effects.
 
     An application's own handler may be named ``queue.NAME`` too, so a built-in one is recognized by its destination.
     """
-    return handler != WEBHOOK and not (destination and handler == QUEUE_PREFIX + destination)
+    return executor_of(handler) != WEBHOOK and not (destination and handler == QUEUE_PREFIX + destination)
 
 
 def has_registered_destinations(handler: str) -> bool:
     """Return whether a handler's destinations are registered with settings, rather than free-form labels."""
-    return handler == WEBHOOK
+    return executor_of(handler) == WEBHOOK
 
 
 def cleanup_slots(slots: int) -> int:

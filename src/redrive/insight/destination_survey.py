@@ -85,7 +85,7 @@ class DestinationSurvey:
         if not self.is_assessed and tenant is not None and (stored := self.failures.stored_destinations()):
             self.failed = self.failed | {name: failed for name, failed in stored[0].items() if name in self.rows}
             self.stored_assessed = stored[1]
-        owner_tenant = self.rows[only].tenant if only in self.rows else tenant
+        owner_tenant = (self.rows[only].tenant or None) if only in self.rows else tenant
         self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
         """The (waiting, running) counts by destination, and whether counting stopped early."""
         prefer_index_scans(tx)

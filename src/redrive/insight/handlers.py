@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from redrive.domain.actor import Role, require_permission
+from redrive.domain.handlers import executor_of
 from redrive.domain.values import check_label
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now
@@ -70,7 +71,7 @@ class HandlerStatistics:
                     name,
                     activity.get(name, HandlerActivity()),
                     backlogs.of(name),
-                    workers.get(name, ()),
+                    workers.get(executor_of(name), ()),
                     is_stalled=name in stalled,
                 )
                 for name in activity.keys() | backlogs.handlers | workers.keys()
@@ -93,7 +94,9 @@ class HandlerStatistics:
         def query(tx: Tx, now: int, span: PeriodRange) -> HandlerDetail:
             total, periods = handler_history.read_history(tx, span, handler)
             backlog = Backlogs(tx, now, handler).of(handler)
-            return HandlerDetail(handler, span, total, periods, backlog, _workers(tx, now).get(handler, ()))
+            return HandlerDetail(
+                handler, span, total, periods, backlog, _workers(tx, now).get(executor_of(handler), ())
+            )
 
         return self._read(window_us, query)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 
-from redrive.domain.handlers import ALERT, QUEUE_PREFIX, SWEEPS, WEBHOOK
+from redrive.domain.handlers import ALERT, QUEUE_PREFIX, SWEEPS, WEBHOOK, executor_of
 from redrive.domain.spelling import did_you_mean
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
@@ -59,4 +59,4 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
 
 
 def _is_built_in(handler: str) -> bool:
-    return handler in (WEBHOOK, ALERT) or handler in SWEEPS or handler.startswith(QUEUE_PREFIX)
+    return executor_of(handler) in (WEBHOOK, ALERT) or handler in SWEEPS or handler.startswith(QUEUE_PREFIX)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.domain.handlers import executor_of
 from redrive.insight.health.causes import OVERDUE_US
 from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
@@ -54,6 +55,6 @@ def handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:
     for _, handler, version, pool, _, _ in pools.waiting_routes(tx, now):
         if unserved_pool := coverage.unserved_pool(handler, version, pool):
             names.append(f"{handler} in pool {unserved_pool}")
-        elif (handler, version) not in served_routes:
+        elif (executor_of(handler), version) not in served_routes:
             names.append(handler)
     return tuple(dict.fromkeys(names))

@@ -109,6 +109,7 @@ FEATURES: Final = (
         "event_schedules", "0.7.0.dev1", "schedules of events created at run time", False,
         "tenant_schedule", "new.event_type IS NOT NULL", "event_type",
     ),
+    Feature("internal_destinations", "0.8.0.dev1", "internal destinations", True, "destination", "new.tenant = ''"),
 )  # fmt: skip
 
 

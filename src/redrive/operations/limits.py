@@ -11,6 +11,7 @@ from redrive.access.destination_gates import effective_gate
 from redrive.domain.actor import Role
 from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.identity import is_id
+from redrive.domain.internal import DEFAULT_CONCURRENCY, NO_OWNER
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -165,6 +166,16 @@ class Limits:
         check_label(actor, "actor")
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
+        """Return the configured limits, with the default concurrency of each internal destination that lacks one."""
+        limits = dict(self._resolve_names(tx))
+        for row in destinations.list_destinations(tx, NO_OWNER):
+            gate = Gate(GateKind.DESTINATION, row.destination_id)
+            limit = limits.get(gate, Limit())
+            if not row.removed and limit.concurrency is None:
+                limits[gate] = replace(limit, concurrency=DEFAULT_CONCURRENCY)
+        return limits
+
+    def _resolve_names(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
         if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
             return self._configured

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Callable
 from typing import Final
@@ -15,6 +14,7 @@ from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.internal import destination_arguments
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
@@ -233,7 +233,7 @@ class Pausing:
                 cli_args = (
                     row.destination
                     if destination is None
-                    else f"{destination.name} --tenant {shlex.quote(destination.tenant)}"
+                    else destination_arguments(destination.name, destination.tenant)
                 )
                 raise Conflict(
                     f"delivery {delivery_id} is held because its destination is disabled",

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from redrive.access.lookup import can_view_replay, shares_replay
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, executor_of
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.tables import redrives
 from redrive.worker.context import HANDLER
@@ -36,7 +36,7 @@ def check_person() -> None:
 
 def can_be_tested(baselines: Iterable[Sequence[Any]]) -> bool:
     """Return whether a replay's ``FailureBaseline`` rows include a webhook destination, which accepts test events."""
-    return any(WEBHOOK in failed_in for *_, failed_in in baselines)
+    return any(WEBHOOK in map(executor_of, failed_in) for *_, failed_in in baselines)
 
 
 def verification_command(destinations: Iterable[str]) -> str:

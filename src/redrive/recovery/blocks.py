@@ -74,9 +74,9 @@ def find_blocks(tx: Tx, now: int, filters: DeadLetterFilter, actor: str) -> Iter
     tenant, destination_name = filters.tenant, filters.destination
     row = destinations.find(tx, filters.destination) if filters.destination else None
     if row is not None and _may_control(tx, actor, Gate(GateKind.DESTINATION, row.destination_id)):
-        if tenant not in (None, row.tenant) or row.removed:
+        if row.removed or not (row.is_internal or tenant in (None, row.tenant)):
             return
-        tenant, destination_name = row.tenant, row.name
+        tenant, destination_name = row.tenant or tenant, row.name
         if not row.enabled:
             since_at, reason = row.disabled_at or 0, row.disabled_why or ""
             yield RecoveryBlock(

@@ -15,7 +15,7 @@ from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
@@ -323,8 +323,8 @@ class _BulkRun:
         """Give a delivery the next time slot, or return the reason to skip it."""
         if skip_reason := _skip_reason(row, scopes, now, self._lifted):
             return skip_reason
-        # Tenants share a job destination's circuit breaker, but a webhook destination belongs to one tenant.
-        controls_breaker = scopes and (is_unrestricted_actor(self._actor) or has_registered_destinations(row.handler))
+        # Tenants share a job or internal destination's circuit breaker. Other destinations belong to one tenant.
+        controls_breaker = scopes and (is_unrestricted_actor(self._actor) or row.handler == WEBHOOK)
         if controls_breaker and row.destination not in self._lifted.enabled:  # enabling closes the breaker
             batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
         if row.available_at <= now:

@@ -14,7 +14,7 @@ from redrive.access.lookup import MAX_LISTED as MAX_LISTED
 from redrive.domain.actor import Actor, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import executor_of, runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason, is_retryable
 from redrive.errors import Forbidden, InvalidInput
@@ -541,7 +541,8 @@ class PreviewBuilder:
             paused=bool(
                 self.active_pauses.for_delivery(dead_letter.handler, dead_letter.destination, dead_letter.tenant)
             ),
-            served=not self.served_routes or (dead_letter.handler, dead_letter.envelope_version) in self.served_routes,
+            served=not self.served_routes
+            or (executor_of(dead_letter.handler), dead_letter.envelope_version) in self.served_routes,
             recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
             only_raised=seq in self.only_raised,
             obstacle=self.withdrawn.get(seq),

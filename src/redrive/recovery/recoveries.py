@@ -343,8 +343,13 @@ def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str
         if scope.gate.kind is GateKind.DESTINATION
         and scope.name in targets
         and scope.breaker == Breaker.OPEN.label
-        and (is_unrestricted_actor(actor) or destinations.find(tx, scope.name) is not None)
+        and (is_unrestricted_actor(actor) or _belongs_to_a_tenant(tx, scope.name))
     )
+
+
+def _belongs_to_a_tenant(tx: Tx, destination: str) -> bool:
+    row = destinations.find(tx, destination)
+    return row is not None and not row.is_internal
 
 
 def _audit_target(selection: Selection, digest: str, actor: str) -> str:

@@ -15,8 +15,8 @@ from redrive.access import lookup
 from redrive.domain.actor import can_access, event_types_of
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import EffectVerdict
-from redrive.domain.event_filter import filter_matches
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.domain.values import tenant_name
@@ -34,6 +34,7 @@ from redrive.ledger.tables import destinations, resends
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import ResendItem, StoredEvent
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.recovery.copy_order import sort_original_ids
 from redrive.recovery.obstacles import ReleaseCandidate
@@ -141,8 +142,7 @@ class _Targets:
         self._receipts: dict[str, Receipts] = {}
         """Deliveries that reached the same URL through the tenant's other destinations."""
         self.rows: dict[str, DestinationRow] = {}
-        self._filters: dict[str, list[str]] = {}
-        """The event type patterns that each destination subscribes to."""
+        self._subscriptions = Subscriptions(tx)
 
     def exclusion_reason(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
@@ -152,8 +152,7 @@ class _Targets:
             if row is None or row.removed:
                 return ExclusionReason.DESTINATION_REMOVED
             self.rows[destination] = row
-            self._filters[destination] = destinations.filters_of(self._tx, destination) or ["*"]
-        if not any(filter_matches(event_filter, event_type) for event_filter in self._filters[destination]):
+        if not self._subscriptions.accepts(self.rows[destination], event_type, is_addressed=copy.original is not None):
             return ExclusionReason.UNSUBSCRIBED
         return self._duplicate_reason(copy) if copy.original is None else None
 
@@ -204,7 +203,8 @@ def build_preview(
             return ExclusionReason.ELSEWHERE
         if not targets.rows[destination].enabled:
             return ExclusionReason.DESTINATION_DISABLED
-        return ExclusionReason.PAUSED if active_pauses.for_delivery(WEBHOOK, destination, match.tenant) else None
+        handler = delivery_handler(targets.rows[destination].tenant, match.event_type)
+        return ExclusionReason.PAUSED if active_pauses.for_delivery(handler, destination, match.tenant) else None
 
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}
@@ -262,11 +262,12 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
     selection = restrict_selection(selection, actor)
     target = None
     if selection.destination is not None:
-        target = lookup.resolve_destination(tx, actor, selection.destination, selection.tenant)
+        target = _resolve_target(tx, actor, selection.destination, selection)
+    is_internal = target is not None and target.is_internal
     filters = DeliveryFilter(
-        tenant=selection.tenant if target is None else target.tenant,
+        tenant=selection.tenant if target is None or is_internal else target.tenant,
         destination=None if target is None else target.destination_id,
-        handler=WEBHOOK,
+        handler=None if is_internal else WEBHOOK,  # jobs run again only if their destination or IDs are named
         dispositions=(Disposition.DELIVERED, Disposition.NO_OP),
         event_type=selection.event_type,
         event_types=event_types_of(actor),
@@ -284,10 +285,22 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
     while True:
         page = search.search_deliveries(tx, filters, after, _PAGE_SIZE)
         for view in page.items:
-            if can_access(actor, view.tenant, view.event_type):
+            if view.event_id is not None and can_access(actor, view.tenant, view.event_type):
                 yield _match_from_delivery(view)
         if (after := page.next) is None:
             return
+
+
+def _resolve_target(tx: Tx, actor: str, name: str, selection: Resend) -> DestinationRow:
+    """Return the selected destination. An internal one is available to every tenant, but not for a backfill."""
+    target = lookup.find_destination(tx, actor, name, selection.tenant) or lookup.find_internal(tx, name)
+    if target is not None and target.is_internal and selection.backfill:
+        raise InvalidInput(
+            f"cannot backfill {target.name}, because it is an internal destination",
+            param="destination",
+            hint="publish the jobs with new event IDs",
+        )
+    return target or lookup.resolve_destination(tx, actor, name, selection.tenant)
 
 
 def _match_from_delivery(view: DeliveryView) -> _Match:

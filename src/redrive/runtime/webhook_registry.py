@@ -59,7 +59,7 @@ class WebhookRegistry(HandlerRegistry):
             self._unlisted_event_types |= {event_type}
             _log.warning(
                 "event type %s is not in the catalog, but endpoints that subscribe to all events receive it; "
-                "add it to endpoint_template.event_types, or publish it with destination= if it is internal",
+                "add it to endpoint_template.event_types, or pass destination= with an internal one if it is a job",
                 event_type,
             )
 

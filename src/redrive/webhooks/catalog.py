@@ -11,12 +11,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from redrive.domain.event_filter import matches_any
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import NO_OWNER, delivery_handler
 from redrive.domain.policy import Policy
 from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.webhooks.compiled import CACHE_TTL_S as CACHE_TTL_S
 from redrive.webhooks.compiled import PER_REQUEST_HEADERS as PER_REQUEST_HEADERS
@@ -26,7 +28,7 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secrets import SecretCache
-from redrive.webhooks.settings import filters_of, policy_of
+from redrive.webhooks.settings import policy_of
 from redrive.webhooks.signing_config import SigningConfig
 
 MAX_CACHED: Final = 20_000
@@ -41,16 +43,17 @@ class Subscriber:
     scope: str | None
     policy: Policy
     enabled: bool
+    handler: str = WEBHOOK
 
 
 class FanOut:
-    """Cache of the destinations subscribed to each event type, consistent with the caller's transaction."""
+    """Cache of the recipients of each event type, consistent with the caller's transaction."""
 
     def __init__(self) -> None:
         self._revision: int | None = None
         """The version of the destination registry for which ``_matches`` is valid."""
-        self._matches: dict[tuple[str, str], list[Subscriber]] = {}
-        """The subscribed destinations, by (tenant, event type)."""
+        self._matches: dict[tuple[str, str, str | None], list[Subscriber]] = {}
+        """The recipients, by the arguments of :meth:`subscribers`."""
 
     def refresh(self, tx: Tx) -> None:
         """Clear the cache if the registry has changed. Call once per transaction, before :meth:`subscribers`."""
@@ -59,19 +62,27 @@ class FanOut:
             self._matches.clear()
             self._revision = revision
 
-    def subscribers(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
-        """Return the tenant's destinations that subscribe to the event type, ordered by ID."""
-        subscribers = self._matches.get((tenant, event_type))
+    def subscribers(self, tx: Tx, tenant: str, event_type: str, target: str | None = None) -> list[Subscriber]:
+        """Return the recipients of a tenant's event, ordered by ID. ``target`` is the ID that the event names."""
+        subscribers = self._matches.get((tenant, event_type, target))
         if subscribers is None:
-            subscribers = self._matches[tenant, event_type] = self._match(tx, tenant, event_type)
+            subscribers = self._matches[tenant, event_type, target] = self._match(tx, tenant, event_type, target)
         return subscribers
 
-    def _match(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
-        rows = sorted(destinations.list_destinations(tx, tenant), key=lambda row: row.destination_id)
+    def _match(self, tx: Tx, tenant: str, event_type: str, target: str | None) -> list[Subscriber]:
+        subscriptions = Subscriptions(tx)
+        rows = [*destinations.list_destinations(tx, tenant), *destinations.list_destinations(tx, NO_OWNER)]
         return [
-            Subscriber(row.destination_id, row.scope, policy_of(row.settings), bool(row.enabled))
-            for row in rows
-            if matches_any(filters_of(destinations.filters_of(tx, row.destination_id)), event_type)
+            Subscriber(
+                destination_id=row.destination_id,
+                scope=row.scope,
+                policy=policy_of(row.settings),
+                enabled=bool(row.enabled),
+                handler=delivery_handler(row.tenant, event_type),
+            )
+            for row in sorted(rows, key=lambda row: row.destination_id)
+            if target in (None, row.destination_id)
+            and subscriptions.accepts(row, event_type, is_addressed=target is not None)
         ]
 
 

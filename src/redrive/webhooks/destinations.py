@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.values import check_event_type, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -22,6 +23,7 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.internal_settings import internal_settings, require_admin, set_default_limit
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import DestinationRecord, read_records
@@ -78,6 +80,7 @@ class Destinations:
 
     If you pass ``tenant``, another tenant's ID raises :class:`~redrive.errors.NotFound`. If you omit it, an ID can
     belong to any of the actor's tenants, and a name belongs to the actor's only tenant, or else to ``default``.
+    Internal destinations have no tenant: omit it, and use an actor with access to all tenants.
 
     Args:
         ledger: Ledger that stores the destinations.
@@ -99,6 +102,7 @@ class Destinations:
         tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
+        internal: bool = False,
     ) -> Destination:
         """Register a destination and return it.
 
@@ -108,14 +112,22 @@ class Destinations:
             tenant: Tenant that owns the destination.
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
+            internal: Register your own service, which runs the jobs of all tenants. It has no ``tenant``, and the event
+                types that it subscribes to are no longer sent to tenants' destinations and endpoints.
 
         Raises:
             Conflict: The tenant already has a destination with this name.
+            Forbidden: The destination is internal, and the actor is not an admin of all tenants.
             ForbiddenAddress: SSRF protection blocks the URL.
         """
         check_slug(name, "name")
         check_label(tenant, "tenant")
         tenant = lookup.resolve_owner(actor, tenant)
+        if internal:
+            require_admin(actor)
+            if tenant != DEFAULT_TENANT:
+                raise InvalidInput("an internal destination serves all tenants", param="tenant", hint="omit the tenant")
+            tenant, settings = NO_OWNER, internal_settings(settings)
         if is_masked(settings.url):
             raise incomplete_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
@@ -124,6 +136,8 @@ class Destinations:
         destination_id = new_destination_id()
 
         def write(tx: Tx, now: int) -> Destination:
+            if internal:
+                set_default_limit(tx, now, destination_id, actor)
             return load(
                 tx,
                 insert_destination(
@@ -224,6 +238,9 @@ class Destinations:
                     hint="call update or rotate_secret of app.endpoints(tenant), or change endpoint_template",
                 )
             settings = edit(tx, now, row)
+            if row.is_internal:
+                require_admin(actor)
+                settings = internal_settings(settings)
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
@@ -306,6 +323,8 @@ class Destinations:
 
         def write(tx: Tx, now: int) -> str:
             row = _lock_destination(tx, actor, name, tenant)
+            if row.is_internal:
+                require_admin(actor)
             if not row.removed:
                 removal.mark_removed(tx, now, row, actor, reason)
             return row.destination_id

@@ -16,8 +16,8 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import HoldReason
-from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -28,11 +28,11 @@ from redrive.ledger.records import format_iso, format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import SYSTEM_ACTOR, Destinations
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, stored_template
 from redrive.webhooks.model import read_records
-from redrive.webhooks.settings import filters_of
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
@@ -189,15 +189,14 @@ def _pick_probe(tx: Tx, now: int, destination_id: str) -> list[Row]:
 
 
 def _staff_recipients(tx: Tx, tenant: str) -> list[str] | None:
-    """Return the tenant's destinations that may get redrive's own events, or None if all may. Endpoints may not."""
-    destination_ids = [
-        row.destination_id for row in destinations_table.list_destinations(tx, tenant) if not row.removed
-    ]
-    records = read_records(tx, destination_ids)
-    if not any(record.is_endpoint for record in records.values()):
+    """Return the destinations that may get redrive's own events, or None if all may. Endpoints may not."""
+    rows = [row for row in destinations_table.list_destinations(tx, tenant) if not row.removed]
+    records = read_records(tx, [row.destination_id for row in rows])
+    if not (endpoint_ids := {key for key, record in records.items() if record.is_endpoint}):
         return None
+    subscriptions = Subscriptions(tx)
     return [
-        key
-        for key, record in records.items()
-        if not record.is_endpoint and matches_any(filters_of(record.event_types), DISABLED)
+        row.destination_id
+        for row in (*rows, *destinations_table.list_destinations(tx, NO_OWNER))
+        if row.destination_id not in endpoint_ids and subscriptions.accepts(row, DISABLED, is_addressed=False)
     ]

@@ -30,6 +30,7 @@ from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
 from redrive.webhooks.echoes import mask_echoes
+from redrive.webhooks.job_envelope import wrap_job
 from redrive.webhooks.observation import Fault, Response, TransportFailure
 from redrive.webhooks.outcomes import excerpt
 from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
@@ -170,6 +171,8 @@ class WebhookHandler:
                 if verdict is not None:
                     return verdict
                 was_confirm_called = True
+            if destination.destination.is_internal:
+                body = wrap_job(lease, body)
             added = _NO_SCHEME_HEADERS
             if destination.uses_other_schemes:
                 added = await self.scheme_headers(lease, destination, body)
@@ -250,7 +253,7 @@ class WebhookHandler:
                 await self._on_probe_result(lease.destination, lease.seq, delivered)
             except Exception:
                 _log.exception("could not record the probe result for destination %s", lease.destination)
-        elif outcome.disable_destination:
+        elif outcome.disable_destination and not destination.destination.is_internal:
             try:
                 await self._on_gone(lease.destination)
             except Exception:
@@ -291,7 +294,7 @@ class WebhookHandler:
         delivery_id = to_text("dlv", lease.delivery_id)
         delivery_bytes = delivery_id.encode()
         values = [
-            lease.content_type.encode(),
+            b"application/json" if destination.destination.is_internal else lease.content_type.encode(),
             delivery_bytes,
             b"%d" % timestamp,
             b'"%b"' % delivery_bytes,

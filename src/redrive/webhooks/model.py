@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from redrive.domain.internal import NO_OWNER
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
@@ -25,7 +26,7 @@ class Destination:
 
     Attributes:
         destination_id: The permanent ``dst_`` ID, from which its delivery IDs are derived.
-        tenant: Tenant that owns the destination.
+        tenant: Tenant that owns the destination. Empty for an internal destination.
         name: Name, unique within the tenant.
         enabled: Whether deliveries are sent. They are held while it is disabled.
         settings: URL, subscriptions, secrets and retry policy.
@@ -55,6 +56,11 @@ class Destination:
         return destinations.REMOVED_SUFFIX in self.name
 
     @property
+    def is_internal(self) -> bool:
+        """Whether the destination is one of your own services, which gets the jobs of all tenants."""
+        return self.tenant == NO_OWNER
+
+    @property
     def etag(self) -> str:
         """The REST API's ETag for the destination's current settings."""
         return etag_of(self.settings)
@@ -75,6 +81,7 @@ class Destination:
             "etag": self.etag,
             **({"is_endpoint": True} if self.is_endpoint else {}),
             **self.settings.redacted(),
+            **({"is_internal": True, "event_types": list(self.settings.event_types)} if self.is_internal else {}),
         }
 
 

@@ -9,6 +9,7 @@ from collections.abc import Awaitable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
@@ -159,12 +160,12 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
 
 def new_lease(destination: Destination) -> Lease:
     """Build an in-memory lease with random IDs, so that the receiver does not treat the test as a duplicate."""
-    now, body = time.time_ns() // 1000, _test_body()
+    now, body = time.time_ns() // 1000, _test_body(destination)
     return Lease(
         seq=0,
         delivery_id=secrets.token_bytes(16),
         handler=WEBHOOK,
-        tenant=destination.tenant,
+        tenant=destination.tenant or DEFAULT_TENANT,
         scope=destination.settings.scope,
         destination=destination.destination_id,
         generation=0,
@@ -187,6 +188,8 @@ def new_lease(destination: Destination) -> Lease:
     )
 
 
-def _test_body() -> bytes:
+def _test_body(destination: Destination) -> bytes:
     data = {"message": "This is a test event from redrive. No action is required."}
+    if destination.is_internal:
+        return json.dumps({"type": EVENT_TYPE, "version": None, "tenant": DEFAULT_TENANT, "data": data}).encode()
     return json.dumps({"type": EVENT_TYPE, "timestamp": format_iso(time.time_ns() // 1000), "data": data}).encode()

@@ -13,7 +13,6 @@ from typing import Any, Final
 from redrive.domain import identity, keyless
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
-from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
@@ -182,7 +181,7 @@ def build_deliveries(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewD
     return [
         NewDelivery(
             identity.webhook_delivery_id(event.tenant, event.event_id, subscriber.destination_id),
-            WEBHOOK,
+            subscriber.handler,
             event.tenant,
             subscriber.destination_id,
             subscriber.policy,
@@ -194,8 +193,7 @@ def build_deliveries(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewD
             hold=HoldReason.NONE if subscriber.enabled else HoldReason.DESTINATION_DISABLED,
             key_text=event.event_key,
         )
-        for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type)
-        if event.destination in (None, subscriber.destination_id)
+        for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type, event.destination)
     ]
 
 

@@ -36,7 +36,9 @@ def insert_destination(
     )
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
         raise Conflict(
-            f"tenant {tenant!r} already has a destination {name!r}",
+            f"there is already an internal destination {name!r}"
+            if row.is_internal
+            else f"tenant {tenant!r} already has a destination {name!r}",
             param="name",
             hint="choose another name, or change the existing one",
         )

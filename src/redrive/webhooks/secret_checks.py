@@ -100,7 +100,9 @@ def check_expiry(ledger: Ledger) -> list[CheckResult]:
     expired = ledger.read_sync(query)
     if not expired:
         return []
-    names = ", ".join(f"{row.name} (tenant {row.tenant})" for row in expired[:_MAX_LISTED])
+    names = ", ".join(
+        row.name if row.is_internal else f"{row.name} (tenant {row.tenant})" for row in expired[:_MAX_LISTED]
+    )
     more_text = f" and {len(expired) - _MAX_LISTED:,} more" if len(expired) > _MAX_LISTED else ""
     problem = f"deliveries are deferred because every secret has expired: {names}{more_text}"
     return [warning("signing secrets", problem, rotation_hint(expired[0].tenant, expired[0].name))]

@@ -35,6 +35,14 @@ _STANDARD_ONLY: Final = (STANDARD,)
 _DECODER: Final = json.JSONDecoder()
 
 
+class _DefaultOutcome(str):
+    __slots__ = ()
+
+
+DEFAULT_CERTIFICATE: Final[str] = _DefaultOutcome("permanent")
+"""The default of ``certificate``. Unlike an explicit ``"permanent"``, an internal destination replaces it."""
+
+
 @dataclass(frozen=True, slots=True)
 class SigningSecret:
     """A reference to a webhook signing secret.
@@ -59,7 +67,8 @@ class DestinationSettings:
 
     Attributes:
         url: URL that receives the POST requests.
-        event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events.
+        event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events or, for
+            an internal destination, only those addressed to it.
         scope: Scope assigned to deliveries whose event has none.
         policy: Retry policy. ``policy.on_unknown`` controls attempts that may have taken effect.
         timeouts: Request timeouts, in seconds.
@@ -69,7 +78,8 @@ class DestinationSettings:
         duplicate_status: A status that counts as delivered and reports a duplicate.
         duplicate_header: Response header that reports a duplicate when its value is ``true``.
         overrides: (status or range, outcome) pairs, such as ``("404", "retryable")``.
-        certificate: Outcome of a TLS certificate error: ``permanent`` or ``retryable``.
+        certificate: Outcome of a TLS certificate error: ``permanent`` or ``retryable``. The default for an internal
+            destination is ``retryable``.
         confirm: Name of a function registered with ``Redrive.confirm``. Required if ``policy.on_unknown`` is
             ``confirm``.
         allow_http: Allow a plain HTTP URL. The SSRF policy must allow it too.
@@ -100,7 +110,7 @@ class DestinationSettings:
     duplicate_status: int | None = None
     duplicate_header: str = DUPLICATE_HEADER
     overrides: tuple[tuple[str, str], ...] = ()
-    certificate: str = "permanent"
+    certificate: str = DEFAULT_CERTIFICATE
     confirm: str | None = None
     allow_http: bool = False
     ca_file: str | None = None

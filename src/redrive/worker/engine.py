@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import AttemptCompletion, Lease
-from redrive.domain.handlers import CLEANUP, WEBHOOK
+from redrive.domain.handlers import CLEANUP, WEBHOOK, executor_of
 from redrive.domain.ports import (
     ClaimResult,
     Handler,
@@ -492,7 +492,7 @@ class Worker:
 
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
         """Report a finished attempt to the load tracking and claim planner. After a cleanup job, claim again."""
-        if self._siblings is not None and lease.handler != WEBHOOK:
+        if self._siblings is not None and executor_of(lease.handler) != WEBHOOK:
             self._siblings.job_ended(duration_s)
         self._planner.released(lease)
         if self._recycler is not None:

@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, route_name, serves
+from redrive.domain.handlers import executor_of, is_http_job
+from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, level_of, route_name, serves
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import pools
 from redrive.ledger.tables.pools import WaitingRoute
@@ -18,7 +19,7 @@ _FORGET_AFTER_S: Final = 3600.0
 
 
 class PoolRoutes:
-    """A worker's routes. Any call can name a pool, so those that no handler declares are discovered in the ledger.
+    """A worker's routes. Any call can name a pool or a new type of HTTP job, so those are discovered in the ledger.
 
     Args:
         handler_routes: The (handler, envelope version) pairs that the worker can run.
@@ -34,33 +35,33 @@ class PoolRoutes:
         self._selected = selected
         self._default_routes = list(handler_routes) if serves(selected, None) else []
         self._declared = [(route, declared[route[0]]) for route in handler_routes if route[0] in declared]
-        self._last_seen: dict[tuple[Route, str], float] = {}
-        """When jobs last waited in each discovered pool, by handler route and pool."""
+        self._last_seen: dict[tuple[Route, str | None], float] = {}
+        """When jobs last waited on each discovered route, by handler route and pool. HTTP jobs have no pool."""
         self.routes = self._build()
         """The routes to claim from. This list is updated in place."""
 
     @property
     def has_named_pools(self) -> bool:
-        """Whether any route belongs to a named pool."""
-        return len(self.routes) > len(self._default_routes)
+        """Whether any route belongs to a named pool. Those routes come last."""
+        return bool(self.routes) and level_of(self.routes[-1]) is not None
 
     async def discover(self, on_change: Callable[[], None] = lambda: None) -> bool:
-        """Look for jobs in other pools, and return whether :attr:`routes` changed."""
+        """Look for jobs on other routes, and return whether :attr:`routes` changed."""
         if has_changed := self.learn(await to_daemon_thread(self.read_waiting)):
             on_change()
         return has_changed
 
     def read_waiting(self) -> Sequence[WaitingRoute]:
-        """Return the waiting routes, or nothing if they cannot include a pool of this worker. Blocks."""
-        if set(self._selected) == {DEFAULT_POOL} or not self.ledger.peek_sync(pools.any_options):
+        """Return the waiting routes, or nothing if this worker has none to discover. Blocks."""
+        if not self.ledger.peek_sync(pools.has_undeclared_routes):
             return ()
         return self.ledger.read_sync(lambda tx: pools.waiting_routes(tx, 0))
 
     def learn(self, waiting: Iterable[WaitingRoute]) -> bool:
-        """Add the pools of the ``waiting`` routes that this worker can run, and return whether any route changed."""
+        """Add the ``waiting`` routes that this worker can run, and return whether any route changed."""
         now, known = time.monotonic(), set(self._last_seen)
         for _, handler, version, pool, _, _ in waiting:
-            if pool is not None and (handler, version) in self._handler_routes:
+            if (pool is not None or is_http_job(handler)) and (executor_of(handler), version) in self._handler_routes:
                 self._last_seen[(handler, version), pool] = now
         self._last_seen = {key: at for key, at in self._last_seen.items() if now - at < _FORGET_AFTER_S}
         if known == self._last_seen.keys() or (routes := self._build()) == self.routes:
@@ -69,9 +70,14 @@ class PoolRoutes:
         return True
 
     def _build(self) -> list[Route]:
-        return self._default_routes + [
-            (route_name(handler, pool, priority), version)
-            for (handler, version), pool in dict.fromkeys([*self._declared, *self._last_seen])
-            if pool != DEFAULT_POOL and serves(self._selected, pool)
-            for priority in PRIORITIES
-        ]
+        http_routes = [route for route, pool in self._last_seen if pool is None]
+        return (
+            self._default_routes
+            + http_routes
+            + [
+                (route_name(handler, pool, priority), version)
+                for (handler, version), pool in dict.fromkeys([*self._declared, *self._last_seen])
+                if pool not in (None, DEFAULT_POOL) and serves(self._selected, pool)
+                for priority in PRIORITIES
+            ]
+        )

@@ -13,7 +13,7 @@ from typing import Final
 
 from redrive import logs, tracing
 from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
-from redrive.domain.handlers import WEBHOOK, runs_user_code
+from redrive.domain.handlers import WEBHOOK, executor_of, runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
     OWN_FAULT,
@@ -288,7 +288,7 @@ class Slots:
         lease = entry.lease
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
-        handler = self._handlers[lease.handler]
+        handler = self._handlers[executor_of(lease.handler)]
         outcome = await handler.execute(lease, entry)
         while outcome is None and await self._confirm_lease(entry):
             outcome = await handler.execute(lease, entry)

@@ -66,6 +66,9 @@ class NewDestination:
     name: Annotated[str, field_doc("Destination name, unique within the tenant.")]
     tenant: Owner
     settings: Annotated[Settings, field_doc("Destination settings. Only `url` is required.")]
+    internal: Annotated[
+        bool, field_doc("Register your own service for the jobs of all tenants. Requires an admin of all tenants.")
+    ] = False
     reason: WhyNot = None
 
 
@@ -81,7 +84,14 @@ def add_destination(caller: Caller, given: NewDestination) -> TaggedResponse[Des
     destinations, settings = caller.app.destinations, apply_update(base, given.settings)
     with locate_setting_errors():
         return _tagged(
-            destinations.add(given.name, settings, tenant=given.tenant, actor=caller.actor, reason=given.reason)
+            destinations.add(
+                given.name,
+                settings,
+                tenant=given.tenant,
+                actor=caller.actor,
+                reason=given.reason,
+                internal=given.internal,
+            )
         )
 
 

@@ -159,8 +159,8 @@ def _check_destinations(caller: Caller, events: Sequence[Event]) -> None:
 
     def query(tx: Tx) -> None:
         for tenant, name in dict.fromkeys((event.tenant, event.destination) for event in events):
-            if name is not None:
-                lookup.resolve_destination(tx, caller.actor, check_label(name, "destination"), tenant)
+            if name is not None and lookup.find_internal(tx, check_label(name, "destination")) is None:
+                lookup.resolve_destination(tx, caller.actor, name, tenant)
 
     caller.app.ledger.read_sync(query)
 

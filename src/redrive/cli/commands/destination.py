@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -18,6 +17,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import destination_arguments
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
@@ -45,6 +45,13 @@ def add(
     name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
     url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
     reason: WhyNot = None,
+    internal: Annotated[
+        bool,
+        typer.Option(
+            "--internal",
+            help="Register your own service for the jobs of all tenants; customers never get its event types",
+        ),
+    ] = False,
 ) -> int | None:
     """Register a webhook destination.
 
@@ -59,7 +66,9 @@ def add(
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = settings_from_options(settings, {"secrets": [ref, *(options.get("secrets") or [])]})
-        destination = app.destinations.add(name, settings, tenant=session.tenant, actor=session.actor, reason=reason)
+        destination = app.destinations.add(
+            name, settings, tenant=session.tenant, actor=session.actor, reason=reason, internal=internal
+        )
     _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
     warn_of_token(session, url)
     warn_of_files(session, destination.settings)
@@ -101,7 +110,8 @@ def change(
         )
     _print_destination(session, updated, f"changed {updated.name}")
     subscribed = updated.settings.event_types
-    if subscribed and (dropped := [text for text in current.settings.event_types or ("*",) if text not in subscribed]):
+    previous = current.settings.event_types or (() if current.is_internal else ("*",))
+    if subscribed and (dropped := [text for text in previous if text not in subscribed]):
         session.out.warn(f"the subscriptions are now {', '.join(subscribed)}, and no longer list {', '.join(dropped)}")
     if updated.settings.url != current.settings.url:
         warn_of_token(session, updated.settings.url)
@@ -115,7 +125,7 @@ def list_(
     session: CliSession,
     removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
-    """List the tenant's destinations, or those of all tenants with --all-tenants."""
+    """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants."""
     all_tenants = session.all_tenants
     destinations = session.backend().destinations.list(tenant=None if all_tenants else session.tenant, removed=removed)
     active_pauses = session.operations.pausing.active_pauses()
@@ -133,14 +143,18 @@ def list_(
     if not destinations:
         session.out.note("no destinations; add one with: redrive destination add NAME URL")
         if not all_tenants:
-            session.out.note(f"this list is for the tenant {session.tenant}; to list every tenant's, add --all-tenants")
+            session.out.note(
+                f"this list is for the tenant {session.tenant}; for internal ones and every tenant's, add --all-tenants"
+            )
         return 0
     headers = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if all_tenants else [])
     rows: list[list[Cell]] = []
     for destination in destinations:
         policy = destination.settings.policy
         row: list[Cell] = [
-            destination.name + (" (customer-managed)" if destination.is_endpoint else ""),
+            destination.name
+            + " (customer-managed)" * destination.is_endpoint
+            + " (internal)" * destination.is_internal,
             session.out.format_state(
                 "disabled"
                 if not destination.enabled
@@ -150,13 +164,19 @@ def list_(
                 "removed" if destination.removed else None,
             ),
             parse_url(destination.settings.url).origin,
-            "-" if destination.removed else ", ".join(destination.settings.event_types) or "*",
+            _describe_events(destination, "*"),
             f"{policy.max_attempts} in {format_span(policy.max_age)}",
             f"{destination.receiver_duplicates:,}",
         ]
-        rows.append([*row, destination.tenant] if all_tenants else row)
+        rows.append([*row, destination.tenant or "-"] if all_tenants else row)
     session.out.table(headers, rows)
     return 0
+
+
+def _describe_events(destination: Destination, everything: str) -> str:
+    if destination.removed:
+        return "-"
+    return ", ".join(destination.settings.event_types) or ("addressed only" if destination.is_internal else everything)
 
 
 def show(session: CliSession, name: Name) -> int | None:
@@ -178,7 +198,7 @@ def show(session: CliSession, name: Name) -> int | None:
     facts: list[tuple[str, Cell]] = [
         ("name", destination.name),
         ("id", destination.destination_id),
-        ("tenant", destination.tenant + (f" / {settings.scope}" if settings.scope else "")),
+        ("tenant", (destination.tenant or "all (internal)") + (f" / {settings.scope}" if settings.scope else "")),
         ("state", state),
         *([("managed by", "the customer")] if destination.is_endpoint else []),
         *(
@@ -187,7 +207,7 @@ def show(session: CliSession, name: Name) -> int | None:
         ),
         *(("blocked", text) for text in _describe_blocks(session, destination)),
         ("url", parse_url(settings.url).origin + "/..."),
-        ("events", "-" if destination.removed else ", ".join(settings.event_types) or "* (all)"),
+        ("events", _describe_events(destination, "* (all)")),
         ("signed with", _describe_secrets(destination, session.now())),
         ("signatures", ", ".join(settings.signatures)),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
@@ -331,9 +351,15 @@ def remove(
     destinations, output = session.backend().destinations, session.out
     destination = destinations.get(name)
     affected = destinations.preview_removal(destination.destination_id, actor=session.actor)
+    owner = "all tenants" if destination.is_internal else f"tenant {destination.tenant}"
+    if destination.is_internal and not destination.removed and destination.settings.event_types:
+        job_types = ", ".join(destination.settings.event_types)
+        output.warn(
+            f"after the removal, events of type {job_types} go to the tenants' endpoints that subscribe to them"
+        )
     if output.is_table:
         output.line(
-            f"removing {destination.name} of tenant {destination.tenant} cancels {affected.waiting:,} waiting and "
+            f"removing {destination.name} of {owner} cancels {affected.waiting:,} waiting and "
             f"{affected.running:,} running deliveries"
         )
     if reason is not None:
@@ -404,7 +430,7 @@ def rotate_secret(
 
 def _command_arguments(destination: Destination) -> str:
     """Format the arguments that identify a destination in a suggested command."""
-    return f"{destination.name} --tenant {shlex.quote(destination.tenant)}"
+    return destination_arguments(destination.name, destination.tenant)
 
 
 def _print_destination(session: CliSession, destination: Destination, text: str) -> None:

@@ -21,6 +21,7 @@ from redrive.cli.health_output import blocker_rows, read_health, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.handlers import CLEANUP
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureReport, FailureState
@@ -228,7 +229,7 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
         since = ""
         if destination.disabled_at is not None:
             since = f" since {format_utc(destination.disabled_at)} ({format_ago(destination.disabled_at, view.now_at)})"
-        tenant_text = "" if destination.tenant == "default" else f" of tenant {destination.tenant}"
+        tenant_text = "" if destination.tenant in ("default", NO_OWNER) else f" of tenant {destination.tenant}"
         facts.append(("disabled", f"{destination.name}{tenant_text}{since}: {destination.why or 'no reason recorded'}"))
     facts += [("blocked", text) for text in blocks]
     if view.closed_total > len(blocks):

@@ -18,7 +18,7 @@ from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.delivery import Disposition
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, executor_of
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
@@ -171,7 +171,7 @@ def search(visit: UserContext) -> Response:
         "Deliveries",
         lines=rows,
         filled={name: any(getattr(row, name) for row in rows) for name in DeliveryListRow._fields},
-        arguments=load_arguments(visit, [row.id for row in rows if row.handler != WEBHOOK]),
+        arguments=load_arguments(visit, [row.id for row in rows if executor_of(row.handler) != WEBHOOK]),
         actions=_ACTIONS.get(state, {}),
         results=_result_messages(visit),
         next=next_cursor,

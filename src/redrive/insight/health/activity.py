@@ -6,6 +6,7 @@ from collections import Counter
 from functools import cache, cached_property
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import executor_of
 from redrive.domain.pools import serves
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.stats import backlog, fleet
@@ -92,5 +93,5 @@ class FleetActivity:
         return [
             worker
             for worker in self.workers
-            if serves(worker.pools, pool) and any(name == handler for name, _ in worker.routes)
+            if serves(worker.pools, pool) and any(name == executor_of(handler) for name, _ in worker.routes)
         ]

@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Breaker, Gate, GateKind
-from redrive.domain.handlers import ALERT
+from redrive.domain.handlers import ALERT, WEBHOOK, is_http_job
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import MINUTE, SECOND
 from redrive.domain.watch import StallReason
 from redrive.insight.health import wording
@@ -90,6 +91,12 @@ class CauseFinder:
     def destinations(self) -> dict[str, UnusableDestination]:
         """The destinations to which nothing can be sent."""
         return backlog.unusable_destinations(self._tx, self._now, self._tenant)
+
+    @cached_property
+    def _internal_destinations(self) -> dict[str, UnusableDestination]:
+        return (
+            self.destinations if self._tenant is None else backlog.unusable_destinations(self._tx, self._now, NO_OWNER)
+        )
 
     @cached_property
     def pauses(self) -> dict[Gate, PauseView]:
@@ -212,15 +219,20 @@ class CauseFinder:
 
     def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
         for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):
-            is_owned = gate.kind is GateKind.TENANT or (gate.kind is GateKind.DESTINATION and group.destination_name)
+            is_owned = gate.kind is GateKind.TENANT or (gate.kind is GateKind.DESTINATION and group.handler == WEBHOOK)
             for cause in self.of_scope(self.limits[gate], group.tenant if is_owned else None):
                 yield cause if group.is_due or cause.code is BlockerCode.PAUSED else cause._replace(severity=None)
 
     def _of_destination(self, group: BacklogGroup) -> Iterator[Cause]:
-        destination = self.destinations.get(group.destination) if group.destination_name else None
+        known = self._internal_destinations if is_http_job(group.handler) else self.destinations
+        destination = known.get(group.destination) if group.destination_name else None
         if destination is None:
             return
-        scope = CauseScope("destination", group.destination, group.tenant)
+        scope = CauseScope("destination", group.destination, destination.tenant or None)
+        if self._is_confined and scope.tenant is None:
+            code = BlockerCode.SECRETS_EXPIRED if destination.enabled else BlockerCode.DISABLED
+            yield Cause(code, WARNING, scope, group.at, partial(wording.shared_scope, gate_of(scope), code))
+            return
         if not destination.enabled:
             severity = WARNING
             if destination.is_disabled_by_customer or destination.is_removed:
@@ -256,7 +268,7 @@ class CauseFinder:
             return None
         if unserved_pool := self._coverage.unserved_pool(handler, envelope_version, pool):
             return CauseScope("pool", unserved_pool)
-        is_served = (handler, envelope_version) in self._coverage.routes_in(pool)
+        is_served = self._coverage.runs(handler, envelope_version, pool)
         return None if is_served or not self.activity.workers else CauseScope("handler", handler)
 
     def _of_delay(self, group: BacklogGroup, limits: list[Cause]) -> list[Cause]:

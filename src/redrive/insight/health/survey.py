@@ -9,6 +9,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
@@ -118,7 +119,7 @@ class _Survey:
             return groups
         sampled = {group.destination for group in groups}
         missed = [row for row in self._finder.destinations.values() if row.destination_id not in sampled]
-        missed = [row for row in missed if not (row.is_removed or row.is_disabled_by_customer)]
+        missed = [row for row in missed if row.tenant and not (row.is_removed or row.is_disabled_by_customer)]
         missed.sort(
             key=lambda row: (not row.enabled, row.is_endpoint, -(row.secrets_expired_at or row.disabled_at or 0))
         )
@@ -140,7 +141,7 @@ class _Survey:
         closed = [gate for gate in closed if _EVERYTHING in (self._within, gate) or gate == self._within]
         closed = [gate for gate in closed if gate in self._finder.pauses or gate.name not in self._finder.destinations]
         registered = destination_names(self._tx, [gate.name for gate in closed if gate.kind is GateKind.DESTINATION])
-        owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items()}
+        owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items() if tenant}
         owners |= {gate: gate.name for gate in closed if gate.kind is GateKind.TENANT}
         visible = [gate for gate in closed if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
         self._finder.load_limits(visible)
@@ -231,7 +232,8 @@ class _Survey:
             )
             scopes = {_EVERYTHING, Gate(GateKind.HANDLER, WEBHOOK), Gate(GateKind.TENANT, tenant), gate_of(scope)}
             if (
-                self._within not in scopes
+                tenant == NO_OWNER  # its jobs are reported by handler
+                or self._within not in scopes
                 or self._tenant not in (None, tenant)
                 or (group and _only_stops_sequences(group))
             ):

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import runs_user_code
+from redrive.domain.internal import NO_OWNER, destination_arguments
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
@@ -32,6 +33,8 @@ from redrive.ledger.tx import Tx
 
 _ASK_OPERATOR: Final = "an operator can see the details in the status of all tenants"
 _SHARED_STATES: Final = {
+    BlockerCode.DISABLED: "is disabled",
+    BlockerCode.SECRETS_EXPIRED: "has no valid signing secret",
     BlockerCode.PAUSED: "is paused",
     BlockerCode.THROTTLED: "is rate limiting us",
     BlockerCode.BREAKER_OPEN: "has an open circuit breaker",
@@ -72,7 +75,7 @@ def worker_command(names: Iterable[str]) -> str:
 
 def of_tenant(tenant: str) -> str:
     """Return the words that follow the name of a tenant's object."""
-    return "" if tenant == "default" else f" of tenant {tenant}"
+    return "" if tenant in ("default", NO_OWNER) else f" of tenant {tenant}"
 
 
 def _since(at: int | None, now: int) -> str:
@@ -234,7 +237,7 @@ def secrets_expired(destination: UnusableDestination, expired_at: int) -> Wordin
 
 
 def _arguments(destination: UnusableDestination) -> str:
-    return f"{shlex.quote(destination.name)} --tenant {shlex.quote(destination.tenant)}"
+    return destination_arguments(destination.name, destination.tenant)
 
 
 def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:

@@ -9,8 +9,8 @@ from functools import partial
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
-from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import to_text
+from redrive.domain.internal import delivery_handler
 from redrive.domain.ordering import Ordering
 from redrive.domain.policy import Policy
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries
@@ -35,8 +35,8 @@ def insert(
     policy = Policy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))
     draft = NewDelivery(
         delivery_id=secrets.token_bytes(16),
-        handler=WEBHOOK,
-        tenant=destination.tenant,
+        handler=delivery_handler(destination.tenant, event.event_type),
+        tenant=event.tenant,
         destination=destination.destination_id,
         policy=replace(policy, max_attempts=min(policy.max_attempts, redrive.attempts)),
         payload_hash=b"",  # the event has the payload and its hash
@@ -66,10 +66,13 @@ def _store(tx: Tx, now: int, event: StoredEvent, copy: NewDelivery) -> EnqueueRe
     tx.post(sql("policy_insert"), (policy.version, policy.spec()))
     seq: int = tx.rows(sql("resend_identity"), (copy.delivery_id, event.seq, now))[0][0]
     budget = (policy.version, policy.max_attempts, now + policy.max_age)
-    tx.post(sql("resend_delivery"), (seq, copy.delivery_id, event.seq, copy.destination, copy.scope, *budget, now))
+    tx.post(
+        sql("resend_delivery"),
+        (seq, copy.delivery_id, event.seq, copy.destination, copy.scope, *budget, now, copy.handler),
+    )
     # The IDs that fair scheduling groups by: route (handler version), flow (also destination) and share (tenant).
-    route = identity.compute_route_id(WEBHOOK, event.envelope_version)
-    flow = identity.compute_flow_id(WEBHOOK, event.envelope_version, copy.destination, copy.tenant)
+    route = identity.compute_route_id(copy.handler, event.envelope_version)
+    flow = identity.compute_flow_id(copy.handler, event.envelope_version, copy.destination, copy.tenant)
     tx.post(sql("resend_state"), (seq, route, flow, identity.compute_share_id(copy.tenant)))
     if copy.ordering is not None:
         enrol_deliveries(tx, [(seq, copy.tenant, copy.ordering)])

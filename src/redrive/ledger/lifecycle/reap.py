@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Sequence
 
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import executor_of, runs_user_code
 from redrive.domain.outcome import WORKER_LOST, Category
 from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
@@ -139,9 +139,9 @@ def _process_expired(tx: Tx, query: str, cutoff: int, limit: int, process: Calla
 def _unattempted_category(
     row: StateRow, envelope_version: int, handlers: set[str], known_routes: frozenset[tuple[str, int]]
 ) -> str | None:
-    if row.handler not in handlers:
+    if executor_of(row.handler) not in handlers:
         return Category.UNKNOWN_HANDLER
-    if (row.handler, envelope_version) not in known_routes:
+    if (executor_of(row.handler), envelope_version) not in known_routes:
         return Category.UNDECODABLE
     return Category.DESTINATION_DISABLED if row.hold == HoldReason.DESTINATION_DISABLED else row.last_category
 

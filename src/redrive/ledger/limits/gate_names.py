@@ -13,6 +13,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import destination_arguments
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.statements import sql
@@ -46,7 +47,7 @@ class ScopeFormatter:
         row = self._find(name)
         if row is None:
             return name
-        return f"{row[1]} of tenant {row[0]}" if row[2] and self._qualifies else row[1]
+        return f"{row[1]} of tenant {row[0]}" if row[0] and row[2] and self._qualifies else row[1]
 
     def gate(self, gate: Gate) -> str:
         """Return a scope's display name, such as ``destination orders`` or ``everything``."""
@@ -66,7 +67,7 @@ class ScopeFormatter:
         if gate.kind is GateKind.TENANT:
             return gate.name
         row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
-        return None if row is None else row[0]
+        return None if row is None else row[0] or None
 
     def options(self, gate: Gate) -> str:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
@@ -74,7 +75,7 @@ class ScopeFormatter:
             return "--all"
         row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
         if row is not None:
-            return f"--destination {shlex.quote(row[1])} --tenant {shlex.quote(row[0])}"
+            return f"--destination {destination_arguments(row[1], row[0])}"
         return f"--{gate.kind.label} {shlex.quote(gate.name)}"
 
 
@@ -84,11 +85,15 @@ def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[s
     A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
     webhook destination. Names that are not in the result need no label.
     """
-    rows = [row for row in destinations.list_destinations(tx, None) if tenants is None or row.tenant in tenants]
+    rows = [
+        row
+        for row in destinations.list_destinations(tx, None)
+        if tenants is None or row.tenant in tenants or row.is_internal
+    ]
     name_counts = Counter(row.name for row in rows)
     labels_by_name = {name: f"{name} (job destination)" for name in name_counts}
     for row in rows:
-        is_unambiguous = name_counts[row.name] == 1 and not row.name.startswith("dst_")
+        is_unambiguous = (row.is_internal or name_counts[row.name] == 1) and not row.name.startswith("dst_")
         labels_by_name[row.destination_id] = row.name if is_unambiguous else f"{row.name} of tenant {row.tenant}"
     return labels_by_name
 

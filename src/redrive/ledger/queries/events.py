@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 
 from redrive.domain.delivery import Disposition
+from redrive.domain.handlers import HTTP_JOB_PREFIX
 from redrive.domain.identity import to_text, webhook_delivery_id
+from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
@@ -25,8 +27,6 @@ from redrive.ledger.tables.destinations import is_endpoint
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
-_OWN_EVENTS: Final = "redrive."
-"""Type prefix of redrive's own events, which customers' endpoints never get."""
 _CORRECTION: Final = "redrive/corrected/"
 """Key prefix of a corrected event, which is meant for one destination only."""
 
@@ -54,7 +54,7 @@ class MatchingEvent(NamedTuple):
 
 
 def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[MatchingEvent]:
-    """Yield a tenant's events that match the filters for type, key and time, newest first."""
+    """Yield a tenant's events that match the filters for type, key and time, newest first. Omit its jobs."""
     e, d = event.c, delivery.c
     disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
     sent_count = sa.select(sa.func.count()).where(
@@ -62,17 +62,23 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         unindexed(tx, d.destination) == destination,
         disposition != int(Disposition.CANCELLED),
     )
+    job_count = sa.select(sa.func.count()).where(
+        d.event_seq == e.event_seq,
+        sa.func.substr(d.handler, 1, len(HTTP_JOB_PREFIX)) == HTTP_JOB_PREFIX,
+        sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX,
+    )
     columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
+        job_count.correlate(event).scalar_subquery() == 0,
         *event_id_clauses(filters),
         *event_type_clauses(tx, e.event_type, filters),
         *time_range_clauses(e.accepted_at, filters.since, filters.until),
     )
     if is_endpoint(tx, destination):
-        query = query.where(sa.func.substr(e.event_type, 1, len(_OWN_EVENTS)) != _OWN_EVENTS)
+        query = query.where(sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX)
     query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
     while rows := tx.rows(

@@ -46,9 +46,11 @@ INSERT INTO {schema}.policy (version, spec) SELECT key::bigint, value FROM json_
 ON CONFLICT (version) DO NOTHING
 
 -- name: destination_resolve
--- The ID of the tenant's destination that has this ID, or else this name. $1 tenant $2 ID or name
+-- The ID of the tenant's or internal destination that has this ID, or else this name. An internal destination's name
+-- comes first, so that a tenant cannot divert jobs by using it. $1 tenant $2 ID or name
 SELECT coalesce(
-  (SELECT destination_id FROM {schema}.destination WHERE destination_id = $2::text AND tenant || '' = $1::text),
+  (SELECT destination_id FROM {schema}.destination WHERE destination_id = $2::text AND tenant || '' IN ($1::text, '')),
+  (SELECT destination_id FROM {schema}.destination WHERE tenant = '' AND name = $2::text),
   (SELECT destination_id FROM {schema}.destination WHERE tenant = $1::text AND name = $2::text))
 
 -- name: destination_owners (postgres)

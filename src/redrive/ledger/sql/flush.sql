@@ -12,7 +12,7 @@ SELECT tenant FROM {schema}.delivery
 UNION SELECT tenant FROM {schema}.event WHERE tenant <> ''
 UNION SELECT tenant FROM {schema}.batch
 UNION SELECT tenant FROM {schema}.tenant_schedule
-UNION SELECT tenant FROM {schema}.destination
+UNION SELECT tenant FROM {schema}.destination WHERE tenant <> ''
 
 -- name: flush_token_tenants
 SELECT DISTINCT tenants FROM {schema}.operator_token WHERE tenants IS NOT NULL

@@ -53,6 +53,7 @@ FROM {schema}.gate g ORDER BY g.kind, g.name LIMIT $1::bigint
 -- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
 SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text) OR CASE $1::smallint
   WHEN 1 THEN EXISTS (SELECT 1 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE r ->> 0 = $2::text)
+              OR EXISTS (SELECT 1 FROM {schema}.work_counter WHERE handler = $2::text AND handler LIKE 'http/%')
   WHEN 2 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $2::text)
   WHEN 3 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $2::text)
               OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = $2::text)
@@ -62,6 +63,7 @@ END
 -- name: gate_seen (sqlite)
 SELECT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2) OR CASE ?1
   WHEN 1 THEN EXISTS (SELECT 1 FROM worker w, json_each(w.routes) r WHERE json_extract(r.value, '$[0]') = ?2)
+              OR EXISTS (SELECT 1 FROM work_counter WHERE handler = ?2 AND handler LIKE 'http/%')
   WHEN 2 THEN EXISTS (SELECT 1 FROM delivery WHERE destination = ?2)
   WHEN 3 THEN EXISTS (SELECT 1 FROM delivery WHERE tenant = ?2) OR EXISTS (SELECT 1 FROM destination WHERE tenant = ?2)
   ELSE EXISTS (SELECT 1 FROM destination WHERE credential = ?2)
@@ -90,7 +92,8 @@ t (name) AS (
 UNION (SELECT name FROM t WHERE name IS NOT NULL LIMIT 10000)
 UNION SELECT name FROM {schema}.gate WHERE kind = $1::smallint AND name <> ''
 UNION SELECT CASE $1::smallint WHEN 2 THEN name WHEN 3 THEN tenant ELSE credential END
-      FROM {schema}.destination WHERE $1::smallint IN (2, 3) OR ($1::smallint = 4 AND credential IS NOT NULL)
+      FROM {schema}.destination
+      WHERE $1::smallint = 2 OR ($1::smallint = 3 AND tenant <> '') OR ($1::smallint = 4 AND credential IS NOT NULL)
 UNION SELECT r ->> 0 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE $1::smallint = 1
 
 -- name: gate_names (sqlite)
@@ -111,7 +114,7 @@ SELECT name FROM d WHERE name IS NOT NULL
 UNION SELECT name FROM t WHERE name IS NOT NULL
 UNION SELECT name FROM gate WHERE kind = ?1 AND name <> ''
 UNION SELECT CASE ?1 WHEN 2 THEN name WHEN 3 THEN tenant ELSE credential END
-      FROM destination WHERE ?1 IN (2, 3) OR (?1 = 4 AND credential IS NOT NULL)
+      FROM destination WHERE ?1 = 2 OR (?1 = 3 AND tenant <> '') OR (?1 = 4 AND credential IS NOT NULL)
 UNION SELECT json_extract(r.value, '$[0]') FROM worker w, json_each(w.routes) r WHERE ?1 = 1
 
 -- name: credential_of

@@ -31,7 +31,7 @@ DELETE FROM {schema}.work_counter WHERE handler = $1::text AND destination = $2:
 -- Every counter as counters.Total, with the tenant and name of a destination that is registered.
 SELECT c.counter, c.handler, coalesce(d.tenant, ''), coalesce(d.name, c.destination), c.detail, sum(c.total)::bigint
 FROM {schema}.work_counter c
-LEFT JOIN {schema}.destination d ON d.destination_id = c.destination AND c.handler = 'webhook'
+LEFT JOIN {schema}.destination d ON d.destination_id = c.destination AND (c.handler = 'webhook' OR d.tenant = '')
 GROUP BY c.counter, c.handler, c.destination, d.tenant, d.name, c.detail
 ORDER BY c.counter COLLATE "C", c.handler COLLATE "C", c.destination COLLATE "C", c.detail COLLATE "C"
 

@@ -29,6 +29,11 @@ SELECT options FROM {schema}.job_options WHERE seq = $1::bigint
 -- Whether any job has options.
 SELECT max(seq) IS NOT NULL FROM {schema}.job_options
 
+-- name: has_undeclared_routes
+-- Whether deliveries may wait on routes that workers must discover: those of named pools and of HTTP jobs.
+SELECT (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL
+       OR (SELECT min(tenant) FROM {schema}.destination) = ''
+
 -- name: purge_job_options (postgres)
 -- $1 seqs
 DELETE FROM {schema}.job_options WHERE seq = ANY ($1::text::bigint[])

@@ -12,6 +12,11 @@ SELECT filter FROM {schema}.subscription WHERE destination_id = $1::text ORDER B
 -- name: subscriptions
 SELECT destination_id, filter FROM {schema}.subscription
 
+-- name: job_filters
+-- The subscriptions of internal destinations.
+SELECT s.filter FROM {schema}.destination d CROSS JOIN {schema}.subscription s
+WHERE d.tenant = '' AND s.destination_id = d.destination_id
+
 -- name: subscription_insert
 INSERT INTO {schema}.subscription (destination_id, filter) VALUES ($1::text, $2::text) ON CONFLICT DO NOTHING
 

@@ -21,7 +21,8 @@ ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: resend_origin
 -- An item's tenant and the publisher's event ID. $1 event_id $2 destination
-SELECT x.tenant, (SELECT e.event_key FROM {schema}.event e WHERE e.event_id = $1::bytea)
+SELECT coalesce(nullif(x.tenant, ''), (SELECT e.tenant FROM {schema}.event e WHERE e.event_id = $1::bytea), ''),
+       (SELECT e.event_key FROM {schema}.event e WHERE e.event_id = $1::bytea)
 FROM {schema}.destination x WHERE x.destination_id = $2::text
 
 -- name: resend_next
@@ -51,7 +52,8 @@ WHERE redrive = $1::bigint AND dead_letter = $2::bigint
 SELECT e.event_seq, e.event_type, e.envelope_version,
        (SELECT count(*) FROM {schema}.delivery d
         WHERE d.event_seq = e.event_seq AND d.destination || '' = $2::text
-          AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <> 5) > 0
+          AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <> 5) > 0,
+       e.tenant
 FROM {schema}.event e WHERE e.event_id = $1::bytea AND e.purged_at IS NULL
 
 -- name: resend_url_changes
@@ -88,17 +90,18 @@ RETURNING seq
 
 -- name: resend_delivery (postgres)
 -- $1 seq $2 delivery_id $3 event_seq $4 destination $5 its scope $6 policy_version $7 max_attempts $8 deadline_at $9 now
+-- $10 handler
 INSERT INTO {schema}.delivery (seq, delivery_id, handler, tenant, scope, destination, key, event_seq, content_type,
                                envelope_version, policy_version, max_attempts, deadline_at, first_queued_at,
                                first_due_at, first_hold, payload_hash)
-SELECT $1::bigint, $2::bytea, 'webhook', tenant, coalesce(scope, $5::text), $4::text, event_key, event_seq, content_type,
+SELECT $1::bigint, $2::bytea, $10::text, tenant, coalesce(scope, $5::text), $4::text, event_key, event_seq, content_type,
        envelope_version, $6::bigint, $7::integer, $8::bigint, $9::bigint, $9::bigint, 0, payload_hash
 FROM {schema}.event WHERE event_seq = $3::bigint
 
 -- name: resend_delivery (sqlite)
 INSERT INTO delivery (seq, delivery_id, handler, tenant, scope, destination, key, event_seq, content_type,
                       envelope_version, policy_version, max_attempts, deadline_at, first_queued_at, first_due_at)
-SELECT ?1, ?2, 'webhook', tenant, coalesce(scope, ?5), ?4, event_key, event_seq, content_type, envelope_version, ?6, ?7,
+SELECT ?1, ?2, ?10, tenant, coalesce(scope, ?5), ?4, event_key, event_seq, content_type, envelope_version, ?6, ?7,
        ?8, ?9, ?9
 FROM event WHERE event_seq = ?3
 

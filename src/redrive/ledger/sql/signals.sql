@@ -11,7 +11,8 @@ WITH RECURSIVE handlers (handler) AS (
 SELECT (SELECT min(seq) FROM {schema}.batch_watch WHERE coalesce(armed_seq, -1) <> seq) IS NOT NULL,
        (SELECT min(wakeup) FROM {schema}.order_wakeup) IS NOT NULL
          OR (SELECT min(review_at) FROM {schema}.order_turn WHERE review_at IS NOT NULL) <= $1::bigint,
-       CASE WHEN (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL THEN
+       CASE WHEN (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL
+              OR (SELECT min(tenant) FROM {schema}.destination) = '' THEN
          (SELECT min(available_at) FROM {schema}.delivery_state
           WHERE disposition = 0 AND hold = 0 AND attempt < max_attempts) <= $1::bigint END,
        EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing' OR released > delivered + failed)

@@ -189,7 +189,8 @@ DELETE FROM tenant_minute WHERE (minute, worker) IN (SELECT minute, worker FROM 
 DELETE FROM {schema}.work_counter WHERE destination IN (
   SELECT c.destination FROM (
     SELECT DISTINCT destination FROM {schema}.work_counter
-    WHERE handler NOT IN ('webhook', 'cleanup', 'queue.' || destination) AND destination NOT IN ('', 'other')) AS c
+    WHERE handler NOT IN ('webhook', 'cleanup', 'queue.' || destination) AND handler NOT LIKE 'http/%'
+      AND destination NOT IN ('', 'other')) AS c
   WHERE (SELECT 1 FROM {schema}.delivery d WHERE d.destination = c.destination LIMIT 1) IS NULL)
 
 -- name: erase_stalls

@@ -44,12 +44,12 @@ def find_flow_ranges(
     """Return the index ranges that hold the waiting deliveries of a tenant, webhook destination or handler.
 
     The index is ordered by hashed IDs of the handler version (route), tenant (share) and queue (flow). A filter of None
-    matches everything. Returns None for a job destination, because its queues do not form a known range.
+    matches everything. Returns None for a job or internal destination, whose queues form no known range.
     """
     share_range = (0, _MAX_INT64) if tenant is None else (identity.compute_share_id(tenant),) * 2
     if destination is not None:
         registered = destinations.find(tx, destination)
-        if registered is None:
+        if registered is None or registered.is_internal:
             return None
         if tenant not in (None, registered.tenant) or handler not in (None, WEBHOOK):
             return []

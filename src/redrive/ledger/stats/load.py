@@ -18,6 +18,7 @@ from redrive.domain.fairness import Bottleneck
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_share_id
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.base import Ledger
@@ -368,7 +369,7 @@ class LoadMeter:
             return (global_gate, gate), gate.name
         if gate.kind is GateKind.DESTINATION:
             rows = self.tx.rows(sql("why_destination"), (gate.name,))
-            if rows:
+            if rows and rows[0][0] != NO_OWNER:
                 return gates.delivery_scopes(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
         return ((global_gate,) if gate == global_gate else (global_gate, gate)), None
 

@@ -147,8 +147,8 @@ def _find_unserved(tx: Tx, now: int, groups: Sequence[QueuedGroup]) -> list[Queu
     """Return the groups that none of the live workers runs. Without any worker, passing over them would not help."""
     if not groups or not (coverage := Coverage(tx, now)).has_workers:
         return []
-    routes_in = cache(coverage.routes_in)
-    return [group for group in groups if (group.handler, group.envelope_version) not in routes_in(group.pool)]
+    runs = cache(coverage.runs)
+    return [group for group in groups if not runs(group.handler, group.envelope_version, group.pool)]
 
 
 def next_batch_at(view: RedriveView, full_ns: int) -> int:

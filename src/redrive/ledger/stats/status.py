@@ -10,7 +10,7 @@ from typing import Final
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.gates import Breaker
-from redrive.domain.handlers import ALERT
+from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import gates, pauses
@@ -136,7 +136,7 @@ def _summarize_waiting(
             if since is not None:
                 oldest = since if oldest is None else min(oldest, since)
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (handler, version) not in served_routes or route in unserved_pools:
+        if (executor_of(handler), version) not in served_routes or route in unserved_pools:
             count = tx.rows(sql("route_waiting"), (route, COUNT_CAP + 1))[0][0]
             waiting[handler, version, unserved_pools.get(route, "")] += count
     unclaimed = (

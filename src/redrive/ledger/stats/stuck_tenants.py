@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import executor_of
 from redrive.domain.identity import compute_share_id
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.limits import gates
@@ -151,7 +152,7 @@ def _could_start(
     tx: Tx, now: int, suspect: Suspect, flow: _DueFlow, workers: Sequence[ListedWorker], reason: StuckReason
 ) -> bool:
     """Return whether a worker would run a flow's deliveries if the tenant itself were not blocked."""
-    serving = [worker for worker in workers if any(handler == flow.handler for handler, _ in worker.routes)]
+    serving = [worker for worker in workers if executor_of(flow.handler) in dict(worker.routes)]
     # Busy workers explain the wait, unless the tenant's own attempts fill most of their slots.
     if reason is StuckReason.HANGING and not _fills_workers(suspect, serving):
         serving = [worker for worker in serving if worker.leases < worker.slots]

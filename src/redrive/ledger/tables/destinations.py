@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive._compat import lazy_names
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import Policy
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
@@ -46,6 +47,11 @@ class DestinationRow(NamedTuple):
     def removed(self) -> bool:
         """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
         return REMOVED_SUFFIX in self.name
+
+    @property
+    def is_internal(self) -> bool:
+        """Whether the destination is one of the application's own services, which serves all tenants."""
+        return self.tenant == NO_OWNER
 
 
 def revision(tx: Tx) -> int:

@@ -11,7 +11,7 @@ from redrive.ledger.tx import Tx
 
 
 def resolve_destinations(tx: Tx, events: Sequence[EventToInsert]) -> list[EventToInsert]:
-    """Replace each event's destination with its ID. Raises :class:`NotFound` unless the event's tenant owns it."""
+    """Replace each event's destination with its ID. Raises :class:`NotFound` unless its tenant may use it."""
     targets = dict.fromkeys((event.tenant, event.destination) for event in events)
     ids = {(tenant, name): None if name is None else _destination_id(tx, tenant, name) for tenant, name in targets}
     return [event._replace(destination=ids[event.tenant, event.destination]) for event in events]
@@ -22,7 +22,7 @@ def unknown_destination_error(tenant: str, name: str) -> NotFound:
     return NotFound(
         f"tenant {tenant!r} has no destination {name!r}",
         param="destination",
-        hint="nothing was published; pass the name or ID of one of that tenant's destinations or endpoints",
+        hint="nothing was published; pass the name or ID of an internal destination, or of one of that tenant's",
     )
 
 

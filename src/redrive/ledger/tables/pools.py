@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from functools import cache
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.handlers import ALERT
+from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.identity import compute_route_id
 from redrive.domain.job_options import encode_options
 from redrive.domain.pools import DEFAULT_POOL, Route, route_name, serves
@@ -49,6 +48,11 @@ def stored_options(tx: Tx, seq: int) -> str | None:
 def any_options(tx: Tx) -> bool:
     """Return whether any job has options. If none has, there are no named pools."""
     return bool(tx.rows(sql("job_options_used"))[0][0])
+
+
+def has_undeclared_routes(tx: Tx) -> bool:
+    """Return whether deliveries may wait in named pools or as HTTP jobs, whose routes workers must discover."""
+    return bool(tx.rows(sql("has_undeclared_routes"))[0][0])
 
 
 def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
@@ -94,12 +98,17 @@ class Coverage:
         """Return the handlers and envelope versions that live workers run in a pool. None is the default pool."""
         return {route for routes, pools in self._workers if serves(pools, pool) for route in routes}
 
+    def runs(self, handler: str, envelope_version: int, pool: str | None) -> bool:
+        """Return whether a live worker runs such a delivery."""
+        route = executor_of(handler), envelope_version
+        return any(route in routes and serves(pools, pool) for routes, pools in self._workers)
+
     def unserved_pool(self, handler: str, envelope_version: int, pool: str | None) -> str | None:
         """Return the pool that needs a worker for such a job, or None if there is one or the pool is not the problem.
 
         The default pool is returned only if workers run other pools instead of it.
         """
-        selections = [pools for routes, pools in self._workers if (handler, envelope_version) in routes]
+        selections = [pools for routes, pools in self._workers if (executor_of(handler), envelope_version) in routes]
         if handler == ALERT or any(serves(selected, pool) for selected in selections):
             return None
         if pool is None and self._workers and not any(serves(pools, None) for _, pools in self._workers):
@@ -108,11 +117,11 @@ class Coverage:
 
 
 def served_route_ids(tx: Tx, now: int) -> set[int]:
-    """Return the IDs of the routes that live workers claim from. Those of named pools must have waiting deliveries."""
-    routes_in = cache(Coverage(tx, now).routes_in)
-    waiting = waiting_routes(tx, now) if any_options(tx) else ()
-    return {compute_route_id(*route) for route in routes_in(None)} | {
-        route.route_id for route in waiting if (route.handler, route.envelope_version) in routes_in(route.pool)
+    """Return the IDs of the routes that live workers claim from. Undeclared ones must have waiting deliveries."""
+    coverage = Coverage(tx, now)
+    waiting = waiting_routes(tx, now) if has_undeclared_routes(tx) else ()
+    return {compute_route_id(*route) for route in coverage.routes_in(None)} | {
+        route.route_id for route in waiting if coverage.runs(route.handler, route.envelope_version, route.pool)
     }
 
 

@@ -33,6 +33,7 @@ class StoredEvent(NamedTuple):
     event_type: str
     envelope_version: int
     has_delivery: bool
+    tenant: str
 
 
 def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:

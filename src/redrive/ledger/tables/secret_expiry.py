@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import shlex
 
+from redrive.domain.internal import destination_arguments
 from redrive.ledger.tables.destinations import DestinationRow
 
 
@@ -23,5 +23,5 @@ def settings_expired_at(settings: str, now: int) -> int | None:
 
 def rotation_hint(tenant: str, name: str) -> str:
     """Return the instruction for giving a destination a new signing secret."""
-    arguments = f"{name} --tenant {shlex.quote(tenant)}"
+    arguments = destination_arguments(name, tenant)
     return f"add a secret with redrive destination rotate-secret {arguments} --generate-secret FILE"

@@ -34,7 +34,7 @@ class TuningFinding:
     @property
     def title(self) -> str:
         """The name of the policy's owner."""
-        if self.destination is None:
+        if self.destination is None or self.destination.is_internal:
             return f"handler {self.recovery.history.handler}"
         tenant = self.destination.tenant
         return f"destination {self.destination.name}" + ("" if tenant == "default" else f" of tenant {tenant}")

@@ -423,7 +423,8 @@ BEGIN
     {statement destination_resolve(head::json ->> 'tenant', target)} INTO target_id;
     IF target_id IS NULL THEN
       PERFORM {schema}.bad_input(format('%sdestination must be the name or ID of a destination of tenant %s, not %s',
-                                        place, head::json -> 'tenant', to_json(target)));
+                                        place, head::json -> 'tenant', to_json(target)),
+                                 'an internal destination is accepted for every tenant');
     END IF;
   END IF;
   RETURN (SELECT head::jsonb || jsonb_build_object('payload_version', digits::integer, 'delay', t.wait, 'due', t.due,

@@ -1,6 +1,6 @@
 -- Inserting events and their webhook deliveries.
 
--- Insert events, with one delivery for each of the tenant's destinations that subscribes to the event type. A duplicate
+-- Insert events, with one delivery for each recipient, by the rules of tables/subscriptions.py. A duplicate
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
 -- event to one destination, and due or delay postpones it. The other parameters are as in accept_2.
 --
@@ -42,6 +42,7 @@ BEGIN
     BEGIN
       WITH head AS MATERIALIZED (
         SELECT h.*, nextval('{schema}.event_seq') AS event_seq, substr(ids, 16 * h.o::int - 15, 16) AS event_id,
+               concat_ws(chr(10), h.tenant, h.type, h.envelope_version, h.target) AS audience,
                nullif(greatest(coalesce(h.due, now_us + h.delay), now_us), now_us) AS delayed_until,
                substr(hashes, wide * (h.o::int - 1) + 1, wide) AS payload_hash,
                substr(payloads, coalesce(ends[h.o - 1], 0) + 1, ends[h.o] - coalesce(ends[h.o - 1], 0)) AS payload
@@ -49,32 +50,39 @@ BEGIN
                key text, type text, tenant text, scope text, content_type text, envelope_version int,
                occurred_at bigint, target text, payload_version int, delay bigint, due bigint)) WITH ORDINALITY
              h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, payload_version, delay, due, o)
-      ), pair AS (
-        SELECT DISTINCT h.tenant, h.type FROM head h
+      ), audience AS (
+        SELECT DISTINCT h.audience, h.tenant, h.type, h.envelope_version AS version, h.target FROM head h
+      ), job_filter AS MATERIALIZED (
+        SELECT s.filter FROM {schema}.destination d,
+             LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
+        WHERE d.tenant = ''
       ), subscriber AS MATERIALIZED (
-        SELECT p.tenant, p.type, d.destination_id, d.scope, d.enabled, d.policy_version, d.max_attempts, d.max_age,
-               v.version, {schema}.route_of('webhook', v.version) AS route,
-               {schema}.flow_of('webhook', v.version, d.destination_id, p.tenant) AS flow,
-               {schema}.share_of(p.tenant) AS share
-        FROM pair p JOIN {schema}.destination d ON d.tenant = p.tenant
-        CROSS JOIN (SELECT DISTINCT h.envelope_version AS version FROM head h) v
-        WHERE EXISTS (SELECT 1 FROM {schema}.subscription s
-                      WHERE s.destination_id = d.destination_id AND {schema}.filter_matches(s.filter, p.type))
-           OR NOT EXISTS (SELECT 1 FROM {schema}.subscription s WHERE s.destination_id = d.destination_id)
+        SELECT a.audience, d.destination_id, d.scope, d.enabled, d.policy_version, d.max_attempts, d.max_age, x.handler,
+               {schema}.route_of(x.handler, a.version) AS route,
+               {schema}.flow_of(x.handler, a.version, d.destination_id, a.tenant) AS flow,
+               {schema}.share_of(a.tenant) AS share
+        FROM audience a,
+             LATERAL (SELECT * FROM {schema}.destination WHERE tenant IN (a.tenant, '') OFFSET 0) d,
+             LATERAL (SELECT CASE d.tenant WHEN '' THEN 'http/' || a.type ELSE 'webhook' END) x (handler)
+        WHERE CASE
+          WHEN d.destination_id <> a.target THEN false
+          WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
+          WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
+               AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
+          ELSE coalesce((SELECT bool_or({schema}.filter_matches(s.filter, a.type)) FROM {schema}.subscription s
+                         WHERE s.destination_id = d.destination_id), d.tenant <> '')
+          END
       ), fan AS (
-        SELECT s.tenant, s.type, s.version, count(*)::int AS width FROM subscriber s GROUP BY 1, 2, 3
+        SELECT s.audience, count(*)::int AS width FROM subscriber s GROUP BY 1
       ), new AS (
         INSERT INTO {schema}.event (event_seq, accepted_at, occurred_at, envelope_version, fan_out, event_id, event_key,
                                     event_type, tenant, scope, content_type, payload_hash, payload, destination,
                                     payload_version, delayed_until)
-        SELECT h.event_seq, now_us, h.occurred_at, h.envelope_version,
-               CASE WHEN h.target IS NULL THEN coalesce(f.width, 0)
-                    ELSE (SELECT count(*) FROM subscriber s
-                          WHERE s.destination_id = h.target AND s.tenant = h.tenant AND s.type = h.type) END,
+        SELECT h.event_seq, now_us, h.occurred_at, h.envelope_version, coalesce(f.width, 0),
                h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload, h.target,
                h.payload_version, h.delayed_until
         FROM head h
-        LEFT JOIN fan f ON f.tenant = h.tenant AND f.type = h.type AND f.version = h.envelope_version
+        LEFT JOIN fan f ON f.audience = h.audience
         WHERE refused = '{}' OR calls[h.o] <> ALL (refused)
         ORDER BY h.event_id, h.o
         ON CONFLICT (event_id) DO NOTHING
@@ -85,10 +93,9 @@ BEGIN
                CASE WHEN w.enabled = 1 THEN 0 ELSE 1 END AS hold
         FROM (SELECT h.event_seq, h.event_id, h.key, h.tenant, h.content_type, h.envelope_version, h.payload_hash,
                      coalesce(h.scope, s.scope) AS scope, s.destination_id, s.enabled, s.policy_version, s.max_attempts,
-                     s.max_age, s.route, s.flow, s.share, coalesce(h.delayed_until, now_us) AS due_at
+                     s.max_age, s.handler, s.route, s.flow, s.share, coalesce(h.delayed_until, now_us) AS due_at
               FROM head h
-              JOIN subscriber s ON s.tenant = h.tenant AND s.type = h.type AND s.version = h.envelope_version
-                               AND s.destination_id = coalesce(h.target, s.destination_id)
+              JOIN subscriber s ON s.audience = h.audience
               WHERE (h.event_seq IN (SELECT new.event_seq FROM new)) IS TRUE
               ORDER BY h.o, s.destination_id) w
       ), taken AS (
@@ -103,7 +110,7 @@ BEGIN
                                        max_attempts, envelope_version, first_hold, delivery_id, payload_hash, handler,
                                        tenant, scope, destination, key, content_type)
         SELECT i.seq, i.event_seq, i.policy_version, i.deadline_at, now_us, i.due_at, i.max_attempts, i.envelope_version,
-               i.hold, i.delivery_id, i.payload_hash, 'webhook', i.tenant, i.scope, i.destination_id, i.key,
+               i.hold, i.delivery_id, i.payload_hash, i.handler, i.tenant, i.scope, i.destination_id, i.key,
                i.content_type
         FROM made i ORDER BY i.seq
       ), state AS (

@@ -1,0 +1,29 @@
+"""Internal destinations: the application's own services, which receive every tenant's jobs as HTTP requests.
+
+An internal destination has no tenant, so every lookup within a tenant's scope misses it. Its deliveries have the
+tenant of their event.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import Final
+
+from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
+
+NO_OWNER: Final = ""
+"""The stored tenant of an internal destination. No tenant can have this name."""
+DEFAULT_CONCURRENCY: Final = 10
+"""An internal destination's concurrency limit, unless one is configured. Matches a typical database pool."""
+OWN_EVENT_PREFIX: Final = "redrive."
+"""Type prefix of redrive's own events. They are not jobs, even if an internal destination subscribes to them."""
+
+
+def delivery_handler(owner: str, event_type: str) -> str:
+    """Return the handler of an event's delivery to a destination whose stored tenant is ``owner``."""
+    return HTTP_JOB_PREFIX + event_type if owner == NO_OWNER else WEBHOOK
+
+
+def destination_arguments(name: str, owner: str) -> str:
+    """Return the command-line arguments that identify a destination, such as ``orders --tenant acme``."""
+    return shlex.quote(name) + ("" if owner == NO_OWNER else f" --tenant {shlex.quote(owner)}")

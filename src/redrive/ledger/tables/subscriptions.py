@@ -1,0 +1,48 @@
+"""The rules that decide which destinations get an event. ``publish_2`` applies the same rules on PostgreSQL.
+
+- A tenant's destination gets the event types that it subscribes to, or all of them if it has no subscription.
+- An internal destination gets the types that it subscribes to, and every event that is addressed to it.
+- A type to which an internal destination subscribes is a job type, which no tenant's destination gets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+
+from redrive.domain.event_filter import filter_matches
+from redrive.domain.internal import OWN_EVENT_PREFIX
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.destinations import DestinationRow, filters_of
+from redrive.ledger.tx import Tx
+
+
+class Subscriptions:
+    """The subscriptions of all destinations, read on demand. Valid for one transaction."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self._filters: dict[str, list[str]] = {}
+
+    @cached_property
+    def _job_filters(self) -> list[str]:
+        return [text for (text,) in self._tx.rows(sql("job_filters"))]
+
+    def is_job_type(self, event_type: str) -> bool:
+        """Return whether only internal destinations may get events of this type."""
+        return not event_type.startswith(OWN_EVENT_PREFIX) and _matches_any(self._job_filters, event_type)
+
+    def accepts(self, destination: DestinationRow, event_type: str, *, is_addressed: bool) -> bool:
+        """Return whether a destination gets an event. ``is_addressed`` means that the event names this destination."""
+        if destination.is_internal and is_addressed:
+            return not destination.removed
+        if destination.destination_id not in self._filters:
+            self._filters[destination.destination_id] = filters_of(self._tx, destination.destination_id)
+        filters = self._filters[destination.destination_id]
+        if destination.is_internal:
+            return _matches_any(filters, event_type)
+        return _matches_any(filters or ["*"], event_type) and not self.is_job_type(event_type)
+
+
+def _matches_any(filters: Iterable[str], event_type: str) -> bool:
+    return any(filter_matches(text, event_type) for text in filters)
