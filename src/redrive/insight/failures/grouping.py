@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, is_http_job
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.failures.records import FailureKind, FailureState, FailureTrend
@@ -101,13 +101,7 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
     """
     members: dict[GroupKey, list[FailureCount]] = defaultdict(list)
     for count in counts:
-        if count.handler == WEBHOOK:
-            key = GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
-        else:
-            key = GroupKey(
-                FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location, count.task
-            )
-        members[key].append(count)
+        members[_key_of(count)].append(count)
     for key in [key for key in members if key.status is not None or key.task is not None]:
         if (wider_key := key._replace(status=None, task=None)) in members:  # no filter selects their absence
             members[wider_key] += members.pop(key)
@@ -130,6 +124,14 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
         for (tenant, category, error), group_counts in tenant_members.items()
     ]
     return [group for group in groups if group.own.failed]
+
+
+def _key_of(count: FailureCount) -> GroupKey:
+    if count.handler == WEBHOOK:
+        return GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
+    if is_http_job(count.handler):
+        return GroupKey(FailureKind.HANDLER, count.handler, count.category, count.status)
+    return GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location, count.task)
 
 
 def _tenant_causes(members: dict[GroupKey, list[FailureCount]]) -> list[tuple[str, str, str | None]]:

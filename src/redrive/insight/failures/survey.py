@@ -8,7 +8,7 @@ from functools import cache, partial
 from itertools import chain, islice
 from typing import Final, NamedTuple, Protocol, TypeVar
 
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, is_http_job
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.insight.explanation import describe_failure
@@ -327,9 +327,11 @@ def _group_id(*parts: str | int | None) -> str:
 
 def _filters(group: Group) -> dict[str, str | int]:
     kind, subject, category, status, error, location, task = group.key
+    status_filter = {} if status is None else {"status": status}
     if kind is FailureKind.DESTINATION:
-        status_filter = {} if status is None else {"status": status}
         return {"handler": WEBHOOK, "destination": subject, "category": category, **status_filter}
+    if kind is FailureKind.HANDLER and is_http_job(subject):
+        return {"handler": subject, "category": category, **status_filter}
     if kind is FailureKind.TENANT:
         return {"tenant": subject, "category": category, "error": error or ABSENT}
     task_filter = {"scope": task} if task else {}
