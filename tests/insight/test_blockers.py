@@ -96,6 +96,12 @@ def schedule_an_event_that_reaches_nobody(world):
     world.desk.change("UPDATE @tenant_schedule SET error = ?", "the destination does not subscribe")
 
 
+@case("unsent", "warning", 1, None, None, clears=False)
+def address_an_event_to_a_destination_that_does_not_subscribe(world):
+    world.rig.destination("crm", event_types=("invoice.*",))
+    world.app.publish("order.lost", {}, tenant="acme", destination="crm")
+
+
 @case("sweep_refused", "warning", 0, None, None, clears=False)
 def refuse_a_sweep(world):
     """Leave the cause fixed, so that the printed check passes."""

@@ -146,7 +146,10 @@ class Client(EraseTenantMixin, RecoverMixin):
     def publish_many(self, events: Iterable[Event]) -> list[Publication]:
         """Publish up to 500 events atomically. After a validation error or conflict, none is published."""
         response = self._http.post("/events", {"events": [_encode_event(event) for event in events]}, repeat=True)
-        return [Publication(item["event"], item["created"], tuple(item["deliveries"])) for item in response["items"]]
+        return [
+            Publication(item["event"], item["created"], tuple(item["deliveries"]), item.get("warning"))
+            for item in response["items"]
+        ]
 
     def enqueue(
         self,

@@ -7,7 +7,6 @@ import contextlib
 import copy
 import logging
 import os
-import shlex
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -502,9 +501,9 @@ class Producer(ReportsWrongTypes):
             occurred_at: When the event happened, as a timezone-aware datetime.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
-            destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
-                event type. To send an event to several destinations one by one, use a different ``event_id`` for each.
-                The ID of a removed destination is accepted, and gets no delivery.
+            destination: Name or ID of the only destination or endpoint that gets the event. An internal destination
+                always gets it. If another does not subscribe to the event type, or was removed, the result has a
+                ``warning``. To send an event to several destinations one by one, use a different ``event_id`` for each.
             sequence: Key, such as an order ID. Each destination gets the events of a sequence
                 one at a time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
@@ -578,16 +577,9 @@ class Producer(ReportsWrongTypes):
         """Return the publications, and log each event type once if the destination that it named did not get it."""
         publications, warned = to_publications(request.events, results), self._unsent_types
         for event, publication in zip(request.events, publications, strict=True):
-            is_unsent = event.destination is not None and publication.created and not publication.deliveries
-            if is_unsent and event.event_type not in warned and len(warned) < _MAX_UNSENT_WARNINGS:
+            if publication.warning and event.event_type not in warned and len(warned) < _MAX_UNSENT_WARNINGS:
                 warned.add(event.event_type)
-                logging.getLogger("redrive.webhooks").warning(
-                    "%s was not sent, because its destination was removed or does not subscribe to it; "
-                    "after you subscribe it, run: redrive resend --backfill --destination %s --tenant %s",
-                    event.event_type,
-                    shlex.quote(str(event.destination)),
-                    shlex.quote(event.tenant),
-                )
+                logging.getLogger("redrive.webhooks").warning("%s", publication.warning)
         return publications
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:

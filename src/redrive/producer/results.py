@@ -8,6 +8,7 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
+from redrive.domain.internal import destination_arguments
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import queue_full_error
 
@@ -45,11 +46,13 @@ class Publication:
         event_id: The event's ``evt_`` ID.
         created: False if the event had already been published.
         deliveries: One ``dlv_`` ID per destination that was subscribed when the event was first published.
+        warning: Why nobody receives a new event that names a ``destination``, and how to send it. Otherwise None.
     """
 
     event_id: str
     created: bool
     deliveries: tuple[str, ...]
+    warning: str | None = field(default=None, compare=False, repr=False)
 
     @property
     def id(self) -> str:
@@ -104,9 +107,20 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
             identity.to_text("evt", result.event_id),
             result.decided is AcceptResult.CREATED,
             tuple(identity.to_text("dlv", delivery.delivery_id) for delivery in result.deliveries),
+            _unsent_warning(event) if result.decided is _CREATED and not result.deliveries else None,
         )
-        for result in results
+        for event, result in zip(events, results, strict=True)
     ]
+
+
+def _unsent_warning(event: EventToInsert) -> str | None:
+    if event.destination is None:
+        return None
+    arguments = destination_arguments(event.destination, event.tenant)
+    return (
+        f"{event.event_type} was not sent, because its destination was removed or does not subscribe to it; "
+        f"after you subscribe it, run: redrive resend --backfill --destination {arguments}"
+    )
 
 
 def _check_queue_depth(results: Sequence[EnqueueResult | PublishResult], verb: str) -> None:

@@ -106,7 +106,7 @@ class NewEvent:
     occurred_at: datetime | None = None
     destination: Annotated[
         str | None,
-        field_doc("Name or ID of the only destination or endpoint that gets the event, if it subscribes to the type."),
+        field_doc("Name or ID of the only destination or endpoint that gets the event. Check the result's `warning`."),
     ] = None
     sequence: Annotated[
         str | None, field_doc("Each destination gets the events with this key one at a time, in the order accepted.")
@@ -133,6 +133,7 @@ class PublishedEvent:
     event: str
     created: bool
     deliveries: Sequence[str]
+    warning: Annotated[str | None, field_doc("Why nobody receives a new event that names a `destination`.")] = None
 
 
 async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[PublishedEvent]:
@@ -151,7 +152,9 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
         raise _with_index(
             exc, events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes)
         ) from None
-    return PageResponse([PublishedEvent(result.event_id, result.created, result.deliveries) for result in results])
+    return PageResponse(
+        [PublishedEvent(result.event_id, result.created, result.deliveries, result.warning) for result in results]
+    )
 
 
 def _check_destinations(caller: Caller, events: Sequence[Event]) -> None:

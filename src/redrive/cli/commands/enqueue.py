@@ -454,7 +454,8 @@ def publish(
             "created": publication.created,
             "deliveries": list(publication.deliveries),
         }
-        session.out.document({**document, "over_ceiling": exceeded_limits})
+        warning = {"warning": publication.warning} if publication.warning else {}
+        session.out.document({**document, "over_ceiling": exceeded_limits, **warning})
         return 0
     if publication.created:
         limit_note = f", accepted{_over_limit_suffix(exceeded_limits)}" if exceeded_limits else ""

@@ -27,6 +27,8 @@ class BlockerCode(enum.StrEnum):
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
     """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
+    UNSENT = "unsent"
+    """Events named a destination that does not subscribe to them, so nobody receives them."""
     SWEEP_REFUSED = "sweep_refused"
     """A cleanup policy fails its check, for example after a migration, and so deletes nothing."""
     PAUSED = "paused"

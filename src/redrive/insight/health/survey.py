@@ -33,7 +33,7 @@ from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.maintenance.refused_sweeps import list_refusals
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
-from redrive.ledger.stats import backlog, duties, load, replays
+from redrive.ledger.stats import backlog, duties, load, replays, unsent
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
@@ -85,7 +85,11 @@ def survey_health(
     if within == _EVERYTHING:
         survey.add_dead_letters()
         survey.add_background_work()
-        survey.add_stuck_schedules()
+        sources = unsent.find_sources(tx, now)
+        if sources.has_event_schedules:
+            survey.add_stuck_schedules()
+        if sources.has_unsent_events:
+            survey.add_unsent_events()
         survey.add_refused_sweeps()
         survey.add_unreachable_batches()
         survey.add_overloads()
@@ -284,6 +288,16 @@ class _Survey:
             scope = CauseScope("schedule", schedule.name, schedule.tenant)
             describe = partial(wording.stuck_schedule, schedule)
             self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
+
+    def add_unsent_events(self) -> None:
+        """Add the destinations that events named in vain. A removal or a customer's subscriptions are deliberate."""
+        groups = unsent.list_unsent(self._tx, self._now, self._tenant)
+        is_truncated = sum(events.size for events in groups) >= unsent.MAX_READ
+        for events in groups:
+            severity = INFO if events.is_endpoint or events.is_removed else WARNING
+            scope = CauseScope("destination", events.destination_id, events.tenant or None)
+            cause = Cause(BlockerCode.UNSENT, severity, scope, events.since_at, partial(wording.unsent, events))
+            self.blockers.add(cause, Count(events.size, is_truncated))
 
     def add_refused_sweeps(self) -> None:
         """Add the cleanup policies whose sweeps cannot start, and so leave no delivery to find."""

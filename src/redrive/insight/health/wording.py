@@ -25,10 +25,11 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
+from redrive.ledger.stats.unsent import UnsentEvents
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tables.watches import QueueStall
-from redrive.ledger.times import format_utc
+from redrive.ledger.times import format_iso, format_utc
 from redrive.ledger.tx import Tx
 
 _ASK_OPERATOR: Final = "an operator can see the details in the status of all tenants"
@@ -243,6 +244,15 @@ def _arguments(destination: UnusableDestination) -> str:
 def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:
     check = " and check that a second run is safe" if is_imported else ""
     return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
+
+
+def unsent(events: UnsentEvents) -> Wording:
+    subject = f"destination {events.name}{of_tenant(events.tenant)}"
+    summary = f"nobody receives the events of type {events.event_type} that name {subject}"
+    if events.is_removed:
+        return Wording(f"{summary}, which was removed", "publish them to another destination")
+    command = f"redrive resend --backfill --destination {events.destination_id} --since {format_iso(events.since_at)}"
+    return Wording(summary, "subscribe it to the type, then backfill them", command)
 
 
 def stuck_schedule(schedule: StuckSchedule) -> Wording:

@@ -1,0 +1,24 @@
+-- Events that have no delivery, and that therefore no scan of the backlog finds.
+
+-- name: unsent_possible
+-- Whether any schedule publishes events, and whether any event since a time named a destination in vain. $1 that time
+SELECT (SELECT min(handler) FROM {schema}.tenant_schedule WHERE handler = 'webhook') IS NOT NULL
+         OR EXISTS (SELECT 1 FROM {schema}.job_schedule WHERE handler = 'webhook'),
+       coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint
+
+-- name: unsent_events
+-- The newest events that named a destination and still have no delivery, as unsent.UnsentEvents.
+-- $1 accepted since $2 tenant, or null for all $3 events to read
+SELECT x.destination_id, x.tenant, x.name,
+       (SELECT count(*) FROM {schema}.managed_endpoint m WHERE m.destination_id = x.destination_id),
+       u.event_type, u.size, u.since_at
+FROM (
+  SELECT destination, min(event_type) AS event_type, count(*) AS size, min(accepted_at) AS since_at
+  FROM (SELECT e.destination, e.event_type, e.accepted_at FROM {schema}.event e
+        WHERE e.fan_out = 0 AND e.destination IS NOT NULL AND e.accepted_at >= $1::bigint AND e.purged_at + 0 IS NULL
+          AND e.tenant || '' = coalesce($2::text, e.tenant)
+          AND (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq) = 0
+        ORDER BY e.accepted_at DESC LIMIT $3::bigint) AS newest
+  GROUP BY destination
+) AS u CROSS JOIN {schema}.destination x
+WHERE x.destination_id = u.destination
