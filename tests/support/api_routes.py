@@ -38,6 +38,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "url": "not a URL",
     "portal_url": "/portal",
     "event_id": "E",
+    "key": "K",
 }
 """What a route is given where it needs something. A new one may need a new name here."""
 

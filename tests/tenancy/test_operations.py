@@ -78,7 +78,7 @@ def test_http_api_confines_a_single_tenant_token_to_that_tenants_data(world, mon
     monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
     tested_elsewhere = {"publish_events", "enqueue_jobs", *(route.name for route in ENDPOINT_ROUTES.values())}
-    tested_elsewhere |= {"create_batch", "add_batch_members"}
+    tested_elsewhere |= {"create_batch", "add_batch_members", "cancel_by_key"}
     assert {row.name for row in routes() if row.allows_tenant_scope} - served == tested_elsewhere
 
 

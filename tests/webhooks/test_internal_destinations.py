@@ -9,7 +9,7 @@ from dataclasses import replace
 import psycopg
 import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
-from tests.support.cli_rig import ok, run
+from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
@@ -20,6 +20,8 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 from redrive.webhooks.settings import SigningSecret
 
@@ -138,7 +140,10 @@ def test_job_type_fails_pauses_and_recovers_as_one_handler(saas):
     saas.work(after=30)
     assert [job["type"] for job in jobs_received(saas)] == ["jobs.receipt"]
     [group] = saas.app.failures.list().groups
-    run(*shlex.split(group.recover_command)[1:], "--reason", "fixed", "--yes", "--wait", "0s", "--ledger", saas.url)
+    ok(*shlex.split(group.recover_command)[1:], "--ledger", saas.url)  # without a reason, this is a preview
+    saas.app.recoveries.start(
+        Selection(DeadLetterFilter(**group.filters), include_retryable=True), reason="fixed", resume=True
+    )
     for _ in range(7):  # each run releases one step of the replay
         saas.work(after=30)
     assert sorted(job["tenant"] for job in jobs_received(saas)[1:]) == ["acme", *(f"t{number}" for number in range(6))]

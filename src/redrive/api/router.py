@@ -11,6 +11,7 @@ from redrive.api.route import ApiRoute as ApiRoute
 from redrive.api.routes import (
     batches,
     bulk,
+    cancel,
     dead_letters,
     deliveries,
     destinations,
@@ -36,6 +37,7 @@ def routes() -> tuple[ApiRoute, ...]:
         batches,
         deliveries,
         bulk,
+        cancel,
         dead_letters,
         recoveries,
         redrives,

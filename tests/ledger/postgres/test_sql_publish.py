@@ -179,7 +179,7 @@ def test_invalid_input_error_names_the_problem(empty_ledger: Ledger, call: str, 
 
 
 @pytest.mark.promise("sql-page-true")
-@pytest.mark.parametrize("name", ["enqueue", "enqueue_many", "publish", "publish_many", "run_schedule"])
+@pytest.mark.parametrize("name", ["enqueue", "enqueue_many", "publish", "publish_many", "cancel", "run_schedule"])
 def test_documented_signature_matches_the_function(empty_ledger: Ledger, name: str) -> None:
     block = re.search(rf"```\nredrive\.{name}\((.*?)\n\) RETURNS (.*?)\n```", PAGE.read_text("utf-8"), re.DOTALL)
     assert block is not None

@@ -34,7 +34,7 @@ from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
 T = TypeVar("T")
 MAX_BATCH_SIZE: Final = 500
-_KEY: Final = FieldFormat(
+KEY_FORMAT: Final = FieldFormat(
     {
         # Client generators need one type per alternative, and "items" on every array.
         "oneOf": [
@@ -50,7 +50,7 @@ _KEY: Final = FieldFormat(
 )
 JsonKey = Annotated[
     Any,
-    _KEY,
+    KEY_FORMAT,
     field_doc(
         'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
         '`5` and `"5"` are different keys. Required unless `unique` is true.'

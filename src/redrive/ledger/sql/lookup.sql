@@ -23,3 +23,19 @@ WHERE name = $1::text
 -- name: registry_lock
 -- Serialize changes to event schemas until the transaction ends.
 SELECT 1 FROM {schema}.ledger FOR UPDATE
+
+-- name: deliveries_of_event_key
+-- The seqs of an event's deliveries. $1 event_id
+SELECT d.seq FROM {schema}.delivery d
+WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = $1::bytea)
+
+-- name: deliveries_of_job_key (postgres)
+-- The seqs of the job with a key, and of the latest jobs that were enqueued under it with if_pending or debounce.
+-- $1 the delivery_id that the key derives
+SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = $1::bytea
+UNION SELECT unnest(k.seq || translate(k.earlier, '[]', '{}')::bigint[]) FROM {schema}.pending_key k WHERE k.key_id = $1::bytea
+
+-- name: deliveries_of_job_key (sqlite)
+SELECT seq FROM identity WHERE delivery_id = ?1
+UNION SELECT seq FROM pending_key WHERE key_id = ?1
+UNION SELECT e.value FROM pending_key k, json_each(k.earlier) e WHERE k.key_id = ?1

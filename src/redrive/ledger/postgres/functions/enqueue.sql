@@ -84,19 +84,20 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
                                             body bytea DEFAULT NULL, delay interval DEFAULT NULL,
                                             at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
-                                            destination text DEFAULT NULL)
+                                            destination text DEFAULT NULL, sequence text DEFAULT NULL,
+                                            on_dead text DEFAULT 'continue')
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
 BEGIN
   event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
   event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
+  event.head := {schema}.with_sequence(event.head, to_json(sequence), on_dead, '');
   RETURN QUERY
   SELECT {schema}.to_text('evt', event.id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-  FROM {schema}.publish_2(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
-                          ARRAY[octet_length(event.bytes)], '{1}', 'sql', {schema}.producer(),
-                          {schema}.wake()) AS p;
+  FROM {schema}.publish_in_order_1(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
+                                   ARRAY[octet_length(event.bytes)], '{1}') AS p;
 END
 $$;
 
@@ -113,15 +114,19 @@ BEGIN
   INTO batch
   FROM (
     SELECT b.n, e.id, e.hash, e.bytes, sum(octet_length(e.bytes)) OVER (ORDER BY b.n)::integer AS stop,
-           {schema}.with_event_options(
-             e.head, {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
-             {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
-             {schema}.member_of(b.members, b.vals, 'version'),
-             {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
-             b.place) AS head
+           {schema}.with_sequence(
+             {schema}.with_event_options(
+               e.head, {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
+               {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
+               {schema}.member_of(b.members, b.vals, 'version'),
+               {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
+               b.place),
+             {schema}.member_of(b.members, b.vals, 'sequence'),
+             {schema}.text_of({schema}.member_of(b.members, b.vals, 'on_dead'), b.place || 'on_dead'), b.place) AS head
     FROM {schema}.batch_of(
            items,
-           '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version, destination}')
+           '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version, destination,
+             sequence, on_dead}')
            AS b,
          LATERAL {schema}.event_of(
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),
@@ -138,12 +143,37 @@ BEGIN
     RETURN QUERY
     SELECT p.ord, {schema}.to_text('evt', batch.ids[p.ord]), p.decided,
            {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-    FROM {schema}.publish_2(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
-                            batch.calls, 'sql', {schema}.producer(), {schema}.wake()) AS p
+    FROM {schema}.publish_in_order_1(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
+                                     batch.calls) AS p
     ORDER BY p.ord;
   END IF;
 END
 $$;
+
+-- Call publish_2 for the SQL API, and add the new deliveries to the sequences that their heads name.
+CREATE OR REPLACE FUNCTION {schema}.publish_in_order_1(env text, heads text, ids bytea, hashes bytea, payloads bytea,
+                                                       ends int[], calls int[])
+RETURNS TABLE (ord int, decided text, delivery_ids bytea[], info text) LANGUAGE plpgsql AS $$
+DECLARE
+  parsed    constant jsonb := CASE WHEN strpos(heads, '"ordering"') > 0 THEN heads END;
+  seqs      bigint[];
+  new_seqs  bigint[];
+  orderings jsonb[];
+BEGIN
+  FOR ord, decided, delivery_ids, info, seqs IN
+    SELECT p.ord, p.decided, p.delivery_ids, p.info, p.seqs
+    FROM {schema}.publish_2(env, heads, ids, hashes, payloads, ends, calls, 'sql', {schema}.producer(), {schema}.wake()) p
+  LOOP
+    IF decided = 'created' AND seqs <> '{}' AND parsed -> (ord - 1) ? 'ordering' THEN
+      new_seqs := new_seqs || seqs;
+      orderings := orderings || array_fill(parsed -> (ord - 1) -> 'ordering', ARRAY[cardinality(seqs)]);
+    END IF;
+    RETURN NEXT;
+  END LOOP;
+  PERFORM {schema}.enrol_new_1(new_seqs, orderings);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.publish_in_order_1 TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.delivery_texts(ids bytea[]) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN

@@ -432,4 +432,25 @@ BEGIN
           FROM {schema}.timing_of(delay, at, place) AS t);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options TO PUBLIC;   -- see submit.sql
+
+-- Validate an event's sequence, and add it to a head as a domain.ordering.Ordering. An integer means its decimal text.
+CREATE OR REPLACE FUNCTION {schema}.with_sequence(head text, sequence json, on_dead text, place text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  name CONSTANT text := CASE WHEN {schema}.bare(sequence) COLLATE "C" ~ '^(0|-?[1-9][0-9]*)$' THEN {schema}.bare(sequence)
+                             ELSE {schema}.text_of(sequence, place || 'sequence') END;
+BEGIN
+  IF on_dead NOT IN ('continue', 'block') THEN
+    PERFORM {schema}.bad_input(place || 'on_dead must be continue or block');
+  ELSIF name IS NULL AND on_dead = 'block' THEN
+    PERFORM {schema}.bad_input(place || 'on_dead = block requires a sequence', 'pass sequence, or omit on_dead');
+  ELSIF name IS NULL THEN
+    RETURN head;
+  END IF;
+  PERFORM {schema}.check_label(name, place || 'sequence');
+  RETURN head::jsonb || jsonb_build_object(
+    'ordering', jsonb_build_object('sequence', name, 'blocks_when_dead', on_dead IS NOT DISTINCT FROM 'block'));
+END
+$$;
+-- See submit.sql.
+GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options, {schema}.with_sequence TO PUBLIC;

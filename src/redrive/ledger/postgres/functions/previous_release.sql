@@ -16,12 +16,14 @@ BEGIN
 END
 $$;
 
--- The publish() of 0.6.0 has fewer parameters, so a call would match both it and the current one. Renaming it keeps
--- running calls and dependent objects working. The current function gets its privileges.
+-- The publish() of 0.6.0 and 0.7.0 has fewer parameters, so a call would match both it and the current one. Renaming it
+-- keeps running calls and dependent objects working. The current function gets its privileges.
 DO $$
 DECLARE
+  parameters   constant text := 'text, json, json, text, text, text, timestamptz, text, bytea';
+  of_0_6       constant regprocedure := to_regprocedure(format('{schema}.publish(%s)', parameters));
   old_function constant regprocedure :=
-    to_regprocedure('{schema}.publish(text, json, json, text, text, text, timestamptz, text, bytea)');
+    coalesce(of_0_6, to_regprocedure(format('{schema}.publish(%s, interval, timestamptz, integer, text)', parameters)));
   old_acl      constant aclitem[] := (SELECT coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE oid = old_function);
   new_acl      aclitem[];
   command      text;
@@ -29,7 +31,8 @@ BEGIN
   IF old_function IS NULL THEN
     RETURN;
   END IF;
-  EXECUTE format('ALTER FUNCTION %s RENAME TO publish_0', old_function);
+  EXECUTE format('ALTER FUNCTION %s RENAME TO %s', old_function,
+                 CASE WHEN of_0_6 IS NULL THEN 'publish_0_7' ELSE 'publish_0' END);
   SELECT coalesce(proacl, acldefault('f', proowner)) INTO new_acl FROM pg_proc WHERE oid = to_regproc('{schema}.publish');
   FOR command IN
     SELECT format(s.template, coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'),
@@ -41,6 +44,21 @@ BEGIN
   LOOP
     EXECUTE command;
   END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.publish_0_7(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
+                                                tenant text DEFAULT 'default', scope text DEFAULT NULL,
+                                                content_type text DEFAULT 'application/json',
+                                                occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
+                                                body bytea DEFAULT NULL, delay interval DEFAULT NULL,
+                                                at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
+                                                destination text DEFAULT NULL)
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+BEGIN
+  RETURN QUERY
+  SELECT * FROM {schema}.publish(event_type, payload, event_id, tenant, scope, content_type, occurred_at, environment, body,
+                                 delay, at, version, destination);
 END
 $$;
 
