@@ -54,6 +54,7 @@ USES = {
     "delayed_events": lambda app: app.publish("order.paid", {}, event_id=3, delay="1h"),
     "event_schedules": lambda app: app.tenant_schedules.set("report", every="1h", event_type="a", destination="plain"),
     "internal_destinations": lambda app: app.destinations.add("jobs", DestinationSettings(HOOK), internal=True),
+    "channels": lambda app: app.destinations.add("project", DestinationSettings(HOOK, channels=("a",))),
 }
 FEATURES = {feature.name: feature for feature in features.FEATURES}
 

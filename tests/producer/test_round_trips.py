@@ -66,6 +66,7 @@ CASES: dict[str, tuple[str, Callable[[int], dict[str, Any]]]] = {
     "destination": ("publish", lambda n: {**EVENT, "destination": "hooks"}),
     "ordered event": ("publish", lambda n: TARGETED),
     "delayed event": ("publish", lambda n: {**EVENT, "delay": 60, "version": 2}),
+    "channels": ("publish", lambda n: {**EVENT, "channels": ["a", "b"]}),
     "timed event": ("publish", lambda n: {**TARGETED, "at": PAST}),
     "events": ("publish_many", lambda n: {"events": [Event(**TARGETED), Event(**EVENT, **SEQUENCE), Event(**EVENT)]}),
     "group": ("send", lambda n: {**MESSAGE, "queue": "fifo", "group": "a", "delay": 1}),

@@ -38,6 +38,9 @@ OPTIONS: Final[Mapping[str, Any]] = {
         "Event type to subscribe to, such as order.paid, order.* or order.** (default: all)",
         "FILTER",
     ),
+    "channels": _repeatable_option(
+        "--channel", _EVENTS_PANEL, "Send only the events that have this channel (default: all events)", "NAME"
+    ),
     "scope": _text_option(
         "--scope",
         _EVENTS_PANEL,
@@ -240,7 +243,9 @@ def _default_values(names: list[str]) -> dict[str, Any]:
     valid_names = [field.name for field in fields(DestinationSettings) if field.name != "url"]
     changes = {}
     for name in names:
-        aliases = {alias: f"{alias}s" for alias in ("header", "secret", "override", "event_type", "signature")}
+        aliases = {
+            alias: f"{alias}s" for alias in ("header", "secret", "override", "event_type", "signature", "channel")
+        }
         setting = aliases.get(name.replace("-", "_"), name.replace("-", "_"))
         if setting not in valid_names:
             raise InvalidInput(

@@ -6,13 +6,14 @@ import base64
 import json
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
 from redrive.client.policies import encode_policy
+from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.key_json import write_key
@@ -97,6 +98,7 @@ class Client(EraseTenantMixin, RecoverMixin):
         delay: timedelta | float | str | None = None,
         at: datetime | None = None,
         version: int | None = None,
+        channels: Sequence[str] = (),
     ) -> Publication:
         """Publish an event to the tenant's subscribed destinations.
 
@@ -119,9 +121,11 @@ class Client(EraseTenantMixin, RecoverMixin):
             delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
             at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
             version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
+            channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
+                the event only if it has one of them.
 
         Raises:
-            Conflict: The event ID was already published with a different type, payload, version or destination.
+            Conflict: The event ID was already published with a different type, payload or option.
             NotFound: The tenant has no such ``destination``.
         """
         from redrive.webhooks.publish import Event
@@ -140,6 +144,7 @@ class Client(EraseTenantMixin, RecoverMixin):
             delay=delay,
             at=at,
             version=version,
+            channels=channels,
         )
         return self.publish_many([event])[0]
 
@@ -446,6 +451,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "delay": None if event.delay is None else f"{duration_us(event.delay, 'delay')}us",
         "at": _encode_time(event.at),
         "version": None if event.version is None else check_event_version(event.version),
+        "channels": list(read_channels(event.channels)) or None,
         **_ordering_fields(None, event.sequence, event.on_dead),
     }
     return (

@@ -79,10 +79,12 @@ class RemoteDestinations(RemoteService):
         if isinstance(settings.url, MaskedUrl) and settings.url.destination_id != name:
             check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
         encoded = _encode_settings(settings)
-        if "signatures" not in encoded:  # older servers reject this setting, so it is sent only to change it
+        # Older servers reject these settings, so their defaults are sent only to change them.
+        if omitted := [setting for setting in ("signatures", "channels") if setting not in encoded]:
             stored = current or self.get(name, tenant=tenant, actor=actor).settings
-            if stored.signatures != settings.signatures:
-                encoded["signatures"] = list(settings.signatures)
+            for setting in omitted:
+                if getattr(stored, setting) != getattr(settings, setting):
+                    encoded[setting] = list(getattr(settings, setting))
         body = {"settings": encoded, "tenant": _tenant_param(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
         return _decode_destination(http.post(_path(name), body, method="PATCH"))

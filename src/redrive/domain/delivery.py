@@ -200,6 +200,7 @@ class EventToInsert(NamedTuple):
     """The publisher's version of the payload. Unlike ``envelope_version``, it means nothing to workers."""
     delay_us: int = 0
     available_at: int | None = None
+    channels: tuple[str, ...] = ()
 
     def delayed_until(self, now: int) -> int | None:
         """Return when the event is due if it is accepted at ``now``, or None if it is due at once."""

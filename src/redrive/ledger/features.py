@@ -110,6 +110,10 @@ FEATURES: Final = (
         "tenant_schedule", "new.event_type IS NOT NULL", "event_type",
     ),
     Feature("internal_destinations", "0.8.0.dev1", "internal destinations", True, "destination", "new.tenant = ''"),
+    Feature(
+        "channels", "0.8.0.dev1", "destinations with channels", True,
+        "destination", """new.settings LIKE '%"channels":[%'""", "settings",
+    ),
 )  # fmt: skip
 
 

@@ -483,6 +483,7 @@ class Producer(ReportsWrongTypes):
         delay: timedelta | float | str | None = None,
         at: datetime | None = None,
         version: int | None = None,
+        channels: Sequence[str] = (),
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -511,12 +512,14 @@ class Producer(ReportsWrongTypes):
             delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
             at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
             version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
+            channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
+                the event only if it has one of them.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
 
         Raises:
-            Conflict: ``event_id`` was already used with a different type, payload, version or destination.
+            Conflict: ``event_id`` was already used with a different type, payload, version, destination or channels.
             NotFound: The tenant has no such ``destination``.
             TooMuchWaiting: A queue depth limit was reached.
             InvalidInput: An argument is invalid, or the payload is too large.
@@ -536,6 +539,7 @@ class Producer(ReportsWrongTypes):
             delay=delay,
             at=at,
             version=version,
+            channels=channels,
         )
         return self.publish_many([event], connection=connection)[0]
 

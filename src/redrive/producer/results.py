@@ -96,8 +96,8 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
     for result, event in zip(results, events, strict=True):
         if result.decided is AcceptResult.CONFLICT:
             raise Conflict(
-                f"event {event.event_key!r} was already published with a different type, payload, version "
-                "or destination",
+                f"event {event.event_key!r} was already published with a different type, payload, version, "
+                "destination or channels",
                 param="event_id",
                 hint="nothing was published; use a new event ID for a changed event",
             )

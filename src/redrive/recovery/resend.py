@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
 from redrive.domain.actor import can_access, event_types_of
+from redrive.domain.channels import listens_to
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.handlers import WEBHOOK
@@ -130,6 +131,7 @@ class _Match(NamedTuple):
     accepted_at: int
     excluded: ExclusionReason | None
     has_sequence: bool = False
+    channels: str | None = None
 
 
 class _Targets:
@@ -144,8 +146,11 @@ class _Targets:
         self.rows: dict[str, DestinationRow] = {}
         self._subscriptions = Subscriptions(tx)
 
-    def exclusion_reason(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
-        """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
+    def exclusion_reason(self, copy: ResendItem, event_type: str, channels: str | None) -> ExclusionReason | None:
+        """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any.
+
+        Unless ``channels`` is None, the destination must listen to one of those channels, or to all.
+        """
         destination = copy.destination
         if destination not in self.rows:
             row = destinations.find(self._tx, destination)
@@ -153,6 +158,8 @@ class _Targets:
                 return ExclusionReason.DESTINATION_REMOVED
             self.rows[destination] = row
         if not self._subscriptions.accepts(self.rows[destination], event_type, is_addressed=copy.original is not None):
+            return ExclusionReason.UNSUBSCRIBED
+        if channels is not None and not listens_to(self.rows[destination].channels, channels.split()):
             return ExclusionReason.UNSUBSCRIBED
         return self._duplicate_reason(copy) if copy.original is None else None
 
@@ -177,7 +184,7 @@ class _Targets:
             return ExclusionReason.ALREADY_SENT
         if copy.original is None and cancelled_events(self._tx, copy.destination, [event.seq]):
             return ExclusionReason.CLOSED
-        return self.exclusion_reason(copy, event.event_type) or event
+        return self.exclusion_reason(copy, event.event_type, event.channels if copy.original is None else None) or event
 
 
 def digest(copies: Iterable[ResendItem]) -> str:
@@ -197,7 +204,7 @@ def build_preview(
 
     def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
-        if reason := match.excluded or targets.exclusion_reason(match.copy, match.event_type):
+        if reason := match.excluded or targets.exclusion_reason(match.copy, match.event_type, match.channels):
             return reason
         if (match.copy.event, destination) in already_planned:
             return ExclusionReason.ELSEWHERE
@@ -279,7 +286,7 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         for event in events.backfill(tx, filters, target.tenant, target.destination_id):
             copy = ResendItem(event.id, target.destination_id, None)
             exclusion = event.exclusion or (ExclusionReason.NOT_DUE if (event.delayed_until or 0) > now else None)
-            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion)
+            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion, channels=event.channels)
         return
     after = None
     while True:

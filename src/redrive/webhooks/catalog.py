@@ -44,6 +44,7 @@ class Subscriber:
     policy: Policy
     enabled: bool
     handler: str = WEBHOOK
+    channels: tuple[str, ...] = ()
 
 
 class FanOut:
@@ -79,6 +80,7 @@ class FanOut:
                 policy=policy_of(row.settings),
                 enabled=bool(row.enabled),
                 handler=delivery_handler(row.tenant, event_type),
+                channels=row.channels,
             )
             for row in sorted(rows, key=lambda row: row.destination_id)
             if target in (None, row.destination_id)

@@ -27,8 +27,9 @@ def internal_settings(settings: DestinationSettings) -> DestinationSettings:
             param="event_types",
             hint="use a prefix that only jobs have, such as jobs.**",
         )
-    if settings.credential_scope is not None:
-        raise InvalidInput("an internal destination cannot have a credential scope", param="credential_scope")
+    for name in ("credential_scope", "channels"):
+        if getattr(settings, name):
+            raise InvalidInput(f"{name} does not apply to an internal destination", param=name, hint="omit it")
     return replace(settings, certificate="retryable") if settings.certificate is DEFAULT_CERTIFICATE else settings
 
 

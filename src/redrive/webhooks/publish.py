@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from redrive.domain import identity, keyless
+from redrive.domain.channels import listens_to, read_channels
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -56,6 +57,8 @@ class Event:
         delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
         at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
         version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
+        channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
+            the event only if it has one of them.
     """
 
     event_type: str
@@ -71,6 +74,7 @@ class Event:
     delay: timedelta | float | str | None = field(default=None, kw_only=True)
     at: datetime | None = field(default=None, kw_only=True)
     version: int | None = field(default=None, kw_only=True)
+    channels: Sequence[str] = field(default=(), kw_only=True)
 
     def __post_init__(self) -> None:
         if type(self.tenant) is not str:
@@ -111,6 +115,7 @@ def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObje
         version=None if event.version is None else check_event_version(event.version),
         delay_us=0 if event.delay is None else duration_us(event.delay, "delay"),
         available_at=None if event.at is None else due_time_us(event.at, time.time_ns() // 1000),
+        channels=() if event.channels == () else read_channels(event.channels),
     )
 
 
@@ -194,6 +199,7 @@ def build_deliveries(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewD
             key_text=event.event_key,
         )
         for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type, event.destination)
+        if event.destination is not None or listens_to(subscriber.channels, event.channels)
     ]
 
 

@@ -13,6 +13,7 @@ from functools import lru_cache
 from pathlib import PurePosixPath
 from typing import Any, Final, Self
 
+from redrive.domain.channels import read_channels
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
 from redrive.domain.units import Microseconds, warn_of_unix_seconds
@@ -94,6 +95,7 @@ class DestinationSettings:
             together.
         signatures: Names of the signature formats and functions that sign each request, such as ``standard``,
             ``github``, ``stripe`` or ``svix``.
+        channels: Up to 10 names. If there are any, the destination gets only the events that have one of them.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -122,6 +124,7 @@ class DestinationSettings:
     max_response_body: int = 65_536
     credential_scope: str | None = None
     signatures: tuple[str, ...] = _STANDARD_ONLY
+    channels: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         parse_url(self.url)
@@ -140,6 +143,7 @@ class DestinationSettings:
             parse_ref(secret.ref, "secrets")
         if self.signatures != _STANDARD_ONLY:
             object.__setattr__(self, "signatures", read_signatures(self.signatures))
+        object.__setattr__(self, "channels", read_channels(self.channels))
         self.table()
         if self.policy.on_unknown is OnUnknown.CONFIRM and self.confirm is None:
             raise InvalidInput(
@@ -217,6 +221,8 @@ class DestinationSettings:
             del data["credential_scope"]  # keeps the destination readable by older versions
         if self.signatures == _STANDARD_ONLY:
             del data["signatures"]
+        if not self.channels:
+            del data["channels"]
         data["policy"] = json.loads(self.policy.spec())
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 

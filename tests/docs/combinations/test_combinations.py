@@ -24,7 +24,7 @@ pytestmark = pytest.mark.promise("combinations")
 CONTRACT = Path(__file__).parents[3] / "docs/contract.md"
 NOT_OPTIONS = {
     *("self", "connection", "allow_unknown"),
-    *("handler", "payload", "event_type", "content_type", "occurred_at", "version"),
+    *("handler", "payload", "event_type", "content_type", "occurred_at", "version", "channels"),
     *("queue", "body", "headers", "routing_key", "properties"),
     "group",  # a FIFO queue's sequence
     "event_id",  # an event's key

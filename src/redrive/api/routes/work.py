@@ -115,6 +115,10 @@ class NewEvent:
     delay: Time = None
     at: datetime | None = None
     version: int | None = None
+    channels: Annotated[
+        tuple[str, ...] | None,
+        field_doc("Up to 10 names, such as a project's ID. A destination with `channels` needs one of them to match."),
+    ] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +191,7 @@ def _to_event(request: NewEvent) -> Event:
         delay=request.delay,
         at=request.at,
         version=request.version,
+        channels=request.channels or (),
         sequence=request.sequence,
         on_dead=cast("OnDead", request.on_dead),
     )

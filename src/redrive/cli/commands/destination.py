@@ -231,6 +231,7 @@ def show(session: CliSession, name: Name) -> int | None:
         ("added", format_time(destination.created_at, session.now())),
     ]
     extra = {
+        "channels": ", ".join(settings.channels),
         "CA file": settings.ca_file,
         "client cert": settings.client_cert_file,
         "proxy": settings.proxy,

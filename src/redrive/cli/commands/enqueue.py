@@ -395,6 +395,10 @@ def publish(
             metavar="N",
         ),
     ] = None,
+    channels: Annotated[
+        list[str] | None,
+        typer.Option("--channel", help="Channel of the event, such as a project's ID; repeatable", metavar="NAME"),
+    ] = None,
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -431,6 +435,7 @@ def publish(
             delay=delay,
             at=None if at is None else read_instant(at, "at"),
             version=version,
+            channels=channels or (),
             sequence=sequence,
             on_dead=cast("OnDead", on_dead),
         )

@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
+from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
 from redrive.domain.policy import Policy
@@ -359,6 +360,8 @@ def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, An
     }
     if event.version or event.delay_us or event.available_at:
         header |= {"payload_version": event.version, "delay": event.delay_us, "due": event.available_at}
+    if event.channels:
+        header["channels"] = stored_channels(event.channels)
     if request.is_ordered and event.ordering is not None:
         header["ordering"] = event.ordering._asdict()
     if request.is_unresolved and event.destination is not None:

@@ -42,6 +42,8 @@ class MatchingEvent(NamedTuple):
     """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
     was_cancelled: bool = False
     delayed_until: int | None = None
+    channels: str | None = None
+    """The stored channels, which are empty if there are none. None if the event is addressed, and ignores channels."""
 
     @property
     def exclusion(self) -> ExclusionReason | None:
@@ -67,7 +69,8 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         sa.func.substr(d.handler, 1, len(HTTP_JOB_PREFIX)) == HTTP_JOB_PREFIX,
         sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX,
     )
-    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until)
+    channels = sa.case((e.destination.is_(None), sa.func.coalesce(e.channels, "")))
+    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until, channels)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
@@ -93,7 +96,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         }
         cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
         for delivery_id, row in zip(ids, rows, strict=True):
-            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, count = row
+            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, event_channels, count = row
             yield MatchingEvent(
                 id=to_text("evt", bytes(raw_id)),
                 event_type=event_type,
@@ -102,5 +105,6 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
                 was_sent=count > 0 or delivery_id in purged_ids,
                 was_cancelled=event_seq in cancelled,
                 delayed_until=delayed_until,
+                channels=event_channels,
             )
         high = rows[-1][0]

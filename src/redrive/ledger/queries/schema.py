@@ -37,7 +37,7 @@ state: Final = _table(
 event: Final = _table(
     "event",
     "event_seq accepted_at purged_at payload_version delayed_until",
-    "event_key event_type tenant destination",
+    "event_key event_type tenant destination channels",
     "event_id",
 )
 identity: Final = _table("identity", "seq purged_at", "", "delivery_id")

@@ -98,7 +98,8 @@ INSERT INTO delivery_state (seq, route, flow, lane, priority, disposition, hold,
 VALUES (?1, ?2, ?3, 0, ?4, 0, ?5, 0, 0, ?6, ?7, ?8, 0, ?9, ?10)
 
 -- name: event_find
-SELECT event_seq, event_type, payload_hash, destination, payload_version FROM {schema}.event WHERE event_id = $1::bytea
+SELECT event_seq, event_type, payload_hash, destination, payload_version, channels FROM {schema}.event
+WHERE event_id = $1::bytea
 
 -- name: event_payload
 SELECT content_type, payload FROM {schema}.event WHERE event_id = $1::bytea
@@ -109,9 +110,11 @@ SELECT coalesce(max(event_seq), 0) + 1 FROM event
 -- name: event_insert (sqlite)
 -- ?1 event_seq ?2 event_id ?3 event_key ?4 event_type ?5 tenant ?6 scope ?7 content_type ?8 payload ?9 payload_hash
 -- ?10 envelope_version ?11 occurred_at ?12 now ?13 fan_out ?14 destination ?15 payload_version ?16 delayed_until
+-- ?17 channels
 INSERT INTO event (event_seq, event_id, event_key, event_type, tenant, scope, content_type, payload, payload_hash,
-                   envelope_version, occurred_at, accepted_at, fan_out, destination, payload_version, delayed_until)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16)
+                   envelope_version, occurred_at, accepted_at, fan_out, destination, payload_version, delayed_until,
+                   channels)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)
 ON CONFLICT (event_id) DO NOTHING
 
 -- name: event_deliveries (sqlite)

@@ -53,7 +53,7 @@ SELECT e.event_seq, e.event_type, e.envelope_version,
        (SELECT count(*) FROM {schema}.delivery d
         WHERE d.event_seq = e.event_seq AND d.destination || '' = $2::text
           AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <> 5) > 0,
-       e.tenant
+       e.tenant, CASE WHEN e.destination IS NULL THEN coalesce(e.channels, '') END
 FROM {schema}.event e WHERE e.event_id = $1::bytea AND e.purged_at IS NULL
 
 -- name: resend_url_changes

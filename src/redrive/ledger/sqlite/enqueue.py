@@ -12,6 +12,7 @@ from itertools import chain
 from typing import Any
 
 from redrive.domain import identity
+from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import (
     MAX_RECORDED_DUPLICATES,
     AcceptResult,
@@ -219,6 +220,7 @@ def _accept_event_rows(
             event.destination,
             event.version,
             event.delayed_until(now),
+            stored_channels(event.channels),
         )
         for n, (event, fan_out) in enumerate(events)
     ]
@@ -250,7 +252,13 @@ def _may_fail(tx: Tx, exists_query: str, ids: Sequence[bytes]) -> bool:
 def _handle_existing_event(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
     """Record a duplicate or conflicting publish and return the existing event's deliveries."""
     event_seq, *content = tx.rows(sql("event_find"), (event.event_id,))[0]
-    same_payload = content == [event.event_type, event.payload_hash, event.destination, event.version]
+    same_payload = content == [
+        event.event_type,
+        event.payload_hash,
+        event.destination,
+        event.version,
+        stored_channels(event.channels),
+    ]
     repeats = [
         _record_repeat(tx, now, seq, delivery_id, same_payload=same_payload, path=path, producer=producer)
         for seq, delivery_id in tx.rows(sql("event_deliveries"), (event_seq,))

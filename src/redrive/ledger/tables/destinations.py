@@ -53,6 +53,11 @@ class DestinationRow(NamedTuple):
         """Whether the destination is one of the application's own services, which serves all tenants."""
         return self.tenant == NO_OWNER
 
+    @property
+    def channels(self) -> tuple[str, ...]:
+        """The channels to which the destination is restricted, if any."""
+        return tuple(json.loads(self.settings).get("channels", ())) if '"channels":' in self.settings else ()
+
 
 def revision(tx: Tx) -> int:
     """Return the registry revision, which changes whenever a destination or event schema does."""

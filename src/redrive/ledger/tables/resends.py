@@ -34,6 +34,8 @@ class StoredEvent(NamedTuple):
     envelope_version: int
     has_delivery: bool
     tenant: str
+    channels: str | None
+    """As in ``queries.events.MatchingEvent``."""
 
 
 def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:

@@ -3,6 +3,7 @@
 - A tenant's destination gets the event types that it subscribes to, or all of them if it has no subscription.
 - An internal destination gets the types that it subscribes to, and every event that is addressed to it.
 - A type to which an internal destination subscribes is a job type, which no tenant's destination gets.
+- A destination with channels gets only the events that have one of them, or that are addressed to it.
 """
 
 from __future__ import annotations

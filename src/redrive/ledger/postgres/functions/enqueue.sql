@@ -85,7 +85,7 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             body bytea DEFAULT NULL, delay interval DEFAULT NULL,
                                             at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
                                             destination text DEFAULT NULL, sequence text DEFAULT NULL,
-                                            on_dead text DEFAULT 'continue')
+                                            on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
@@ -93,6 +93,7 @@ BEGIN
   event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
   event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
   event.head := {schema}.with_sequence(event.head, to_json(sequence), on_dead, '');
+  event.head := {schema}.with_channels(event.head, to_json(channels), '');
   RETURN QUERY
   SELECT {schema}.to_text('evt', event.id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
@@ -116,7 +117,8 @@ BEGIN
     SELECT b.n, e.id, e.hash, e.bytes, sum(octet_length(e.bytes)) OVER (ORDER BY b.n)::integer AS stop,
            {schema}.with_sequence(
              {schema}.with_event_options(
-               e.head, {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
+               {schema}.with_channels(e.head, {schema}.member_of(b.members, b.vals, 'channels'), b.place),
+               {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
                {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
                {schema}.member_of(b.members, b.vals, 'version'),
                {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
@@ -126,7 +128,7 @@ BEGIN
     FROM {schema}.batch_of(
            items,
            '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version, destination,
-             sequence, on_dead}')
+             sequence, on_dead, channels}')
            AS b,
          LATERAL {schema}.event_of(
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),

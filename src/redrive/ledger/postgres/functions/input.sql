@@ -452,5 +452,27 @@ BEGIN
     'ordering', jsonb_build_object('sequence', name, 'blocks_when_dead', on_dead IS NOT DISTINCT FROM 'block'));
 END
 $$;
+
+-- Validate a JSON array of channels as domain/channels.py does, and add them to a head.
+CREATE OR REPLACE FUNCTION {schema}.with_channels(head text, channels json, place text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  names text[];
+BEGIN
+  IF channels IS NULL OR json_typeof(channels) = 'null' THEN
+    RETURN head;
+  ELSIF json_typeof(channels) <> 'array' THEN
+    PERFORM {schema}.bad_input(place || 'channels must be an array of names', 'for example ["project-42"]');
+  END IF;
+  names := ARRAY(SELECT DISTINCT {schema}.text_of(c, place || 'channels') COLLATE "C" FROM json_array_elements(channels) c
+                 ORDER BY 1);
+  PERFORM {schema}.check_slug(name, place || 'channels') FROM unnest(names) name;
+  IF cardinality(names) > 10 THEN
+    PERFORM {schema}.bad_input(place || 'there can be at most 10 channels');
+  END IF;
+  RETURN head::jsonb || jsonb_build_object('channels', nullif(array_to_string(names, ' '), ''));
+END
+$$;
 -- See submit.sql.
-GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options, {schema}.with_sequence TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options, {schema}.with_sequence, {schema}.with_channels
+  TO PUBLIC;

@@ -6,6 +6,19 @@ LANGUAGE sql AS $$
   SELECT {schema}.lease_2({schema}.add_selected_1({schema}.new_claim_1(by_worker, lease_us, now_us, 0, false), got, NULL, NULL))
 $$;
 
+-- 0.7.0 refuses a ledger without this function.
+CREATE OR REPLACE FUNCTION {schema}.known_events_3(ids bytea)
+RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
+               payload_version int)
+LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY
+  SELECT x.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination, x.payload_version
+  FROM {schema}.known_events_4(ids) x;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.known_events_3 TO PUBLIC;
+
 -- 0.6.0 refuses a ledger without this function.
 CREATE OR REPLACE FUNCTION {schema}.known_events_2(ids bytea)
 RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text)

@@ -42,16 +42,18 @@ BEGIN
     BEGIN
       WITH head AS MATERIALIZED (
         SELECT h.*, nextval('{schema}.event_seq') AS event_seq, substr(ids, 16 * h.o::int - 15, 16) AS event_id,
-               concat_ws(chr(10), h.tenant, h.type, h.envelope_version, h.target) AS audience,
+               concat_ws(chr(10), h.tenant, h.type, h.envelope_version, coalesce(h.target, ''), h.channels) AS audience,
                nullif(greatest(coalesce(h.due, now_us + h.delay), now_us), now_us) AS delayed_until,
                substr(hashes, wide * (h.o::int - 1) + 1, wide) AS payload_hash,
                substr(payloads, coalesce(ends[h.o - 1], 0) + 1, ends[h.o] - coalesce(ends[h.o - 1], 0)) AS payload
         FROM ROWS FROM (json_to_recordset(heads::json) AS (
                key text, type text, tenant text, scope text, content_type text, envelope_version int,
-               occurred_at bigint, target text, payload_version int, delay bigint, due bigint)) WITH ORDINALITY
-             h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, payload_version, delay, due, o)
+               occurred_at bigint, target text, payload_version int, delay bigint, due bigint,
+               channels text)) WITH ORDINALITY
+             h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, payload_version, delay, due,
+                channels, o)
       ), audience AS (
-        SELECT DISTINCT h.audience, h.tenant, h.type, h.envelope_version AS version, h.target FROM head h
+        SELECT DISTINCT h.audience, h.tenant, h.type, h.envelope_version AS version, h.target, h.channels FROM head h
       ), job_filter AS MATERIALIZED (
         SELECT s.filter FROM {schema}.destination d,
              LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
@@ -69,6 +71,8 @@ BEGIN
           WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
                AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
+          WHEN a.target IS NULL AND strpos(d.settings, '"channels":') > 0
+               AND (d.settings::jsonb -> 'channels' ?| coalesce(string_to_array(a.channels, ' '), '{}')) IS FALSE THEN false
           ELSE coalesce((SELECT bool_or({schema}.filter_matches(s.filter, a.type)) FROM {schema}.subscription s
                          WHERE s.destination_id = d.destination_id), d.tenant <> '')
           END
@@ -77,10 +81,10 @@ BEGIN
       ), new AS (
         INSERT INTO {schema}.event (event_seq, accepted_at, occurred_at, envelope_version, fan_out, event_id, event_key,
                                     event_type, tenant, scope, content_type, payload_hash, payload, destination,
-                                    payload_version, delayed_until)
+                                    payload_version, delayed_until, channels)
         SELECT h.event_seq, now_us, h.occurred_at, h.envelope_version, coalesce(f.width, 0),
                h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload, h.target,
-               h.payload_version, h.delayed_until
+               h.payload_version, h.delayed_until, h.channels
         FROM head h
         LEFT JOIN fan f ON f.audience = h.audience
         WHERE refused = '{}' OR calls[h.o] <> ALL (refused)
@@ -130,16 +134,18 @@ BEGIN
                array_agg(CASE WHEN i.o = ANY (opposed)
                                 OR ((x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
                                      OR x.event_type <> i.type OR x.destination IS DISTINCT FROM i.target
-                                     OR x.payload_version IS DISTINCT FROM i.payload_version)
+                                     OR x.payload_version IS DISTINCT FROM i.payload_version
+                                     OR x.channels IS DISTINCT FROM i.channels)
                                     AND NOT i.seq = ANY (fresh)) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.event_seq IS NULL THEN 'created'
                               WHEN x.event_seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.accepted_at >= again_us THEN 'again'
                               ELSE 'duplicate' END ORDER BY i.o)
         INTO known, verdicts
-        FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text, payload_version int))
-             WITH ORDINALITY i (seq, type, target, payload_version, o)
-        LEFT JOIN {schema}.known_events_3(ids) x ON x.o = i.o;
+        FROM ROWS FROM (unnest(dealt),
+                        json_to_recordset(heads::json) AS (type text, target text, payload_version int, channels text))
+             WITH ORDINALITY i (seq, type, target, payload_version, channels, o)
+        LEFT JOIN {schema}.known_events_4(ids) x ON x.o = i.o;
         -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
@@ -236,19 +242,19 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.known_events_3(ids bytea)
+CREATE OR REPLACE FUNCTION {schema}.known_events_4(ids bytea)
 RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
-               payload_version int)
+               payload_version int, channels text)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
   RETURN QUERY
-  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination, x.payload_version
+  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination, x.payload_version, x.channels
   FROM generate_series(1, length(ids) / 16) k (o)
   JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.known_events_3 TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.known_events_4 TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.deliveries_of_1(events bigint[])
 RETURNS TABLE (event_seq bigint, seq bigint, delivery_id bytea) LANGUAGE plpgsql
