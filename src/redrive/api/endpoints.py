@@ -46,7 +46,7 @@ _Tenant = Annotated[
 _HEADERS_SCHEMA: Final = {"type": "object", "additionalProperties": {"type": ["string", "null"]}}
 _JSON_TYPES: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("endpoint", "since", "overlap", "expires_in"), str),
-    **dict.fromkeys(("event_types", "signatures"), tuple[str, ...] | None),
+    **dict.fromkeys(("event_types", "channels", "signatures"), tuple[str, ...] | None),
     "until": str | None,
     "headers": Annotated[dict[str, str | None] | None, FieldFormat(_HEADERS_SCHEMA, _parse_headers)],
     "event_id": JsonKey,

@@ -68,7 +68,7 @@ def _encode(name: str, value: Any) -> Any:
         return f"{long_duration_us(value, name)}us"
     if isinstance(value, timedelta) or name == "expires_in":
         return f"{duration_us(value, name)}us"
-    if name in ("event_types", "signatures") and isinstance(value, str):
+    if name in ("event_types", "channels", "signatures") and isinstance(value, str):
         return [value]
     if isinstance(value, set | frozenset):
         return list(value)

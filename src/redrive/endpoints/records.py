@@ -77,6 +77,8 @@ class Endpoint(Record):
     """The signing secret, in the results of ``create`` and ``rotate_secret`` only."""
     blocked_by: str | None = None
     """ID of the oldest failed delivery that stops a sequence of an enabled endpoint."""
+    channels: tuple[str, ...] = ()
+    """The channels to which the endpoint is restricted. Empty means all events."""
 
 
 @dataclass(frozen=True, slots=True)

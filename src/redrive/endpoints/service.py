@@ -10,6 +10,7 @@ from typing import Final
 from redrive.access.declaration import BY_TENANT, operation
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
+from redrive.domain.channels import read_channels
 from redrive.domain.gates import GateKind, Rate
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us, long_duration_us
@@ -56,6 +57,7 @@ class Endpoints(EndpointDeliveries):
         url: str,
         *,
         event_types: Sequence[str] = (),
+        channels: Sequence[str] = (),
         headers: Mapping[str, str] | None = None,
         description: str = "",
         secret: str | None = None,
@@ -68,6 +70,7 @@ class Endpoints(EndpointDeliveries):
             url: URL that receives the webhooks. A ``user:password@`` part is encrypted, and sent as basic
                 authentication.
             event_types: Event types or patterns, such as ``order.paid`` or ``order.*``. Empty means all.
+            channels: Up to 10 names. If there are any, the endpoint gets only the events that have one of them.
             headers: Custom headers. Their values are encrypted, and cannot be read back.
             description: A note of up to 200 characters.
             secret: An existing signing secret, which can be any text. By default, a ``whsec_`` secret is generated.
@@ -99,6 +102,7 @@ class Endpoints(EndpointDeliveries):
             settings = DestinationSettings(
                 target.address,
                 filters,
+                channels=read_channels(channels),
                 secrets=(SigningSecret(secrets.add(tx, signing_secret)),),
                 headers=store.store_headers(tx, secrets, None, target, custom_headers),
                 signatures=own_signatures or template.signatures,
@@ -133,6 +137,7 @@ class Endpoints(EndpointDeliveries):
         *,
         url: str | None = None,
         event_types: Sequence[str] | None = None,
+        channels: Sequence[str] | None = None,
         headers: Mapping[str, str | None] | None = None,
         description: str | None = None,
         signatures: Sequence[str] | None = None,
@@ -144,6 +149,7 @@ class Endpoints(EndpointDeliveries):
             endpoint: The endpoint or its ID.
             url: New URL, which pending deliveries use too. ``***@`` keeps the stored credentials on the same host.
             event_types: All subscribed event types. Pending deliveries of other types are cancelled.
+            channels: All channels, or an empty list for no restriction. Pending deliveries are not affected.
             headers: All custom headers. A value of None keeps that header's stored value.
             description: A note of up to 200 characters.
             signatures: Names of signature formats, instead of the template's. Customers cannot set this.
@@ -173,6 +179,7 @@ class Endpoints(EndpointDeliveries):
                 current.settings,
                 url=target.address,
                 event_types=filters,
+                channels=current.settings.channels if channels is None else read_channels(channels),
                 headers=store.store_headers(tx, secrets, current, target, custom_headers),
                 signatures=own_signatures or current.settings.signatures,
             )

@@ -108,6 +108,7 @@ class StoredEndpoint(NamedTuple):
             url=self.url,
             description=self.description,
             event_types=self.settings.event_types,
+            channels=self.settings.channels,
             header_names=tuple(self.custom_headers),
             signatures=self.settings.signatures,
             status="disabled" if not self.row.enabled else "active" if self.failing_since is None else "failing",

@@ -14,7 +14,11 @@ def create(context: CustomerContext) -> Response:
     """Add an endpoint."""
     fields = EndpointForm.read(context.form)
     endpoint = context.endpoints.create(
-        fields.url, event_types=fields.event_types(), description=fields.description, actor=context.actor
+        fields.url,
+        event_types=fields.event_types(),
+        channels=fields.channels(),
+        description=fields.description,
+        actor=context.actor,
     )
     return context.redirect(f"/endpoints/{endpoint.id}", done="created")
 
@@ -27,6 +31,7 @@ def update(context: CustomerContext) -> Response:
         context.endpoint_id,
         url=fields.url,
         event_types=fields.event_types(),
+        channels=fields.channels() if "channels" in context.form else None,  # an older release's form lacks the field
         description=fields.description,
         actor=context.actor,
     )

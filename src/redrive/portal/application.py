@@ -66,7 +66,7 @@ class View(NamedTuple):
 # The placeholders have a prefix, because the host's mount path may have placeholders of its own.
 _ENDPOINT: Final = "/endpoints/{portal_endpoint}"
 _DELIVERY: Final = "/deliveries/{portal_delivery}"
-_ENDPOINT_FIELDS: Final = ("url", "description", "event_types")
+_ENDPOINT_FIELDS: Final = ("url", "description", "event_types", "channels")
 VIEWS: Final[Mapping[str, View]] = {
     "/": View(pages.list_endpoints),
     "/events": View(pages.show_catalog),

@@ -32,6 +32,8 @@ class EndpointForm:
     """Other event types and patterns, separated by commas."""
     password_hidden: bool = False
     """Whether credentials that the customer typed were removed from ``url``."""
+    channel_text: str = ""
+    """The channels, separated by commas."""
 
     @classmethod
     def of(cls, endpoint: Endpoint, catalog: Sequence[CatalogEntry]) -> EndpointForm:
@@ -39,19 +41,37 @@ class EndpointForm:
         names = {entry.name for entry in catalog}
         checked = tuple(name for name in endpoint.event_types if name in names)
         patterns = ", ".join(name for name in endpoint.event_types if name not in names)
-        return cls(endpoint.url, endpoint.description, not endpoint.event_types, checked, patterns)
+        return cls(
+            endpoint.url,
+            endpoint.description,
+            not endpoint.event_types,
+            checked,
+            patterns,
+            channel_text=", ".join(endpoint.channels),
+        )
 
     @classmethod
     def read(cls, form: Mapping[str, str]) -> EndpointForm:
         """Read the posted form, without validating it."""
         checked = tuple(name.removeprefix(_CHECKBOX_PREFIX) for name in form if name.startswith(_CHECKBOX_PREFIX))
         url, description = form.get("url", "").strip(), form.get("description", "")
-        return cls(url, description, form.get("events") != "selected", checked, form.get("patterns", ""))
+        return cls(
+            url,
+            description,
+            form.get("events") != "selected",
+            checked,
+            form.get("patterns", ""),
+            channel_text=form.get("channels", ""),
+        )
 
     def without_password(self) -> EndpointForm:
         """Return a copy that is safe to show again."""
         url = _CREDENTIALS.sub(r"\1***@", self.url)
         return replace(self, url=url, password_hidden=url != self.url)
+
+    def channels(self) -> list[str]:
+        """Return the channels, which are empty for all events."""
+        return self.channel_text.replace(",", " ").split()
 
     def event_types(self) -> list[str]:
         """Return the subscriptions, which are empty for all events. Raises :class:`InvalidInput` if none is chosen."""

@@ -61,6 +61,7 @@ _REWRITES: Final = (
     (r"^(\S+) is not a public address", r"the host \1 is not a public address"),
     (r"^description ", "the description "),
     (r"^event_types ", "an event type "),
+    (r"^channels ", "a channel "),
     (r"an event filter", "a pattern"),
     (r" or a lone surrogate", ""),
 )
