@@ -6,11 +6,10 @@ await db.connect()
 try {
   await db.query('BEGIN')
   await db.query('INSERT INTO orders (id) VALUES ($1) ON CONFLICT DO NOTHING', [order])
-  const { rows: [{ decided, deliveries }] } = await db.query(
-    `SELECT * FROM redrive.publish('jobs.receipt', $1, event_id => $2, destination => 'jobs', delay => '1 second', version => 2)`,
+  const { rows: [{ decided }] } = await db.query(
+    `SELECT decided FROM redrive.publish('jobs.receipt', $1, event_id => $2, tenant => 'acme', destination => 'jobs')`,
     [JSON.stringify({ order }), JSON.stringify(['receipt', order])])
   if (!['created', 'duplicate'].includes(decided)) throw new Error(`not published: ${decided}`)
-  if (decided === 'created' && !deliveries.length) throw new Error('jobs does not subscribe to this event type')
   await db.query('COMMIT')
   console.log(decided)
 } finally {

@@ -11,27 +11,26 @@ await pool.query(`
   CREATE TABLE IF NOT EXISTS handled (id text PRIMARY KEY)`)
 
 const jobs = {
-  'jobs.receipt/2': (db, { order }) =>
+  'jobs.receipt': (db, { order }) =>
     db.query('UPDATE orders SET receipt = $1 WHERE id = $2', [readFileSync('receipt.txt', 'utf8'), order]),
-  'jobs.cleanup/1': (db, { due }) => db.query('DELETE FROM sessions WHERE expires_at < $1', [due]),
-  'redrive.test/1': () => {}, // sent by `redrive destination test`
+  'jobs.cleanup': (db, { due }) => db.query('DELETE FROM sessions WHERE expires_at < $1', [due]),
+  'redrive.test': () => {}, // sent by `redrive destination test`
 }
 
 const app = express()
-app.post('/jobs', express.raw({ type: '*/*', limit: '1mb' }), async (request, response) => {
-  let payload
+app.post('/jobs', express.raw({ type: '*/*', limit: '2mb' }), async (request, response) => {
+  let job // { type, version, tenant, data }
   try {
-    payload = webhook.verify(request.body, request.headers)
+    job = webhook.verify(request.body, request.headers)
   } catch {
     return response.sendStatus(401)
   }
-  const name = `${request.get('redrive-event-type')}/${request.get('redrive-event-version') ?? 1}`
   const db = await pool.connect()
   try {
     await db.query('BEGIN')
     const { rowCount } = await db.query(
       'INSERT INTO handled VALUES ($1) ON CONFLICT DO NOTHING', [request.get('webhook-id')])
-    if (rowCount) await jobs[name](db, payload)
+    if (rowCount) await jobs[job.type](db, job.data, job.tenant)
     await db.query('COMMIT')
     response.sendStatus(204)
   } catch (error) {

@@ -9,6 +9,7 @@ from celery import Celery
 from tests.support.cleanup_rig import DUE
 from tests.support.cli_rig import ok, until
 from tests.support.duties import run_duties
+from tests.support.endpoints_rig import add_internal
 from tests.support.import_rig import Sqs
 from tests.support.portal_rig import Visitor
 
@@ -176,6 +177,11 @@ class Planter:
             scope=text("event_scope"),
             sequence=text("event_sequence"),
         )
+        self.ids.add(endpoints.create(hooks.url("/project"), channels=[text("endpoint_channel")]).id)
+        app.publish("note.added", {}, tenant=self.tenant, channels=[text("event_channel")])
+        if not any(destination.is_internal for destination in app.destinations.list()):
+            add_internal(self.saas)
+        app.publish("jobs.report", [text("job_payload_http")], event_id=text("job_key_http"), tenant=self.tenant)
         event = app.publish("order.paid", {}, event_id=text("erased_event"), tenant=self.tenant)
         endpoints.erase_payload(event.event_id, actor=text("payload_eraser"))
 

@@ -11,7 +11,8 @@ import shutil
 import socket
 import subprocess
 import tempfile
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ from tests.support.services.process import free_port
 from tests.support.wording import mentions
 
 from redrive import Conflict, Policy, Redrive
+from redrive.domain.delivery import Disposition
 from redrive.receiver import sign
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -137,54 +139,93 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.slow
-def test_page_leads_to_a_recovered_failure_and_a_scheduled_call(
-    example: Path, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    port = free_port()
-    for name in PAGE_FILES:
-        (tmp_path / name).write_text((EXAMPLE / name).read_text().replace("3000", str(port)))
-    (tmp_path / "node_modules").symlink_to(example / "node_modules")
-    monkeypatch.chdir(tmp_path)
-    for variable in ("DATABASE_URL", "REDRIVE_LEDGER"):
-        monkeypatch.setenv(variable, database)
-    blocks = re.findall(r"```sh\n(.*?)```", PAGE.replace("3000", str(port)), re.DOTALL)
-    (install, *setup), (serve, up), publish, recover, schedule, add_tenant = map(str.splitlines, blocks)
-    packages = {package.partition("@")[0] for package in install.split()[2:]}
-    assert packages == json.loads((EXAMPLE / "package.json").read_text())["dependencies"].keys()
+class Guide:
+    """The page's files and commands, in the current directory and with a free port."""
 
-    def execute(lines: list[str]) -> list[str]:
+    def __init__(self, database: str) -> None:
+        self.database, self.port = database, free_port()
+        for name in PAGE_FILES:
+            Path(name).write_text((EXAMPLE / name).read_text().replace("3000", str(self.port)))
+        blocks = re.findall(r"```sh\n(.*?)```", PAGE.replace("3000", str(self.port)), re.DOTALL)
+        self.setup, self.start, self.publish, self.recover, self.schedule = map(str.splitlines, blocks)
+
+    def execute(self, lines: list[str]) -> list[str]:
         return [
-            ok(*shlex.split(line.replace("$PWD", str(tmp_path)))[1:]).out
+            ok(*shlex.split(line)[1:]).out
             if line.startswith("redrive ")
             else subprocess.check_output(["/bin/sh", "-c", line], text=True, timeout=RUN_S)
             for line in lines
         ]
 
-    execute(setup)
-    with ExitStack() as stack, psycopg.connect(database, autocommit=True) as conn:
-        stack.callback(stack.enter_context(subprocess.Popen(serve.split())).terminate)
-        worker = spawn(*up.split()[1:], cwd=tmp_path, REDRIVE_LEDGER=database, REDRIVE_CONSOLE="127.0.0.1:0")
-        stack.callback(wait_for_exit, worker)
-        stack.callback(worker.terminate)
-        until(lambda: is_listening(port))
-        assert execute(publish) == ["created\n", "duplicate\n"]
-        until(lambda: conn.execute("TABLE redrive.dead_letter").rowcount)
-        assert "500" in execute(recover)[0]
+    @contextmanager
+    def running(self) -> Iterator[psycopg.Connection[Any]]:
+        """Set up the ledger, and run the service and a worker."""
+        self.execute(self.setup[1:])
+        serve, up = self.start
+        with ExitStack() as stack, psycopg.connect(self.database, autocommit=True) as conn:
+            stack.callback(stack.enter_context(subprocess.Popen(serve.split())).terminate)
+            worker = spawn(*up.split()[1:], cwd=Path.cwd(), REDRIVE_LEDGER=self.database, REDRIVE_CONSOLE="127.0.0.1:0")
+            stack.callback(wait_for_exit, worker)
+            stack.callback(worker.terminate)
+            until(lambda: is_listening(self.port))
+            yield conn
+
+
+@pytest.fixture
+def guide(example: Path, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Guide:
+    (tmp_path / "node_modules").symlink_to(example / "node_modules")
+    monkeypatch.chdir(tmp_path)
+    for variable in ("DATABASE_URL", "REDRIVE_LEDGER"):
+        monkeypatch.setenv(variable, database)
+    return Guide(database)
+
+
+@pytest.mark.slow
+def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call(guide: Guide) -> None:
+    packages = {package.partition("@")[0] for package in guide.setup[0].split()[2:]}
+    assert packages == json.loads((EXAMPLE / "package.json").read_text())["dependencies"].keys()
+    with guide.running() as conn:
+        assert guide.execute(guide.publish) == ["created\n", "duplicate\n"]
+        until(lambda: conn.execute("TABLE redrive.attempt").rowcount == 2)  # the next retry is at least 10 s away
+        assert "500" in guide.execute(guide.recover)[0]
         until(lambda: conn.execute("TABLE orders").fetchall() == [(1001, "Thank you\n")])
 
         ((delivery_id,),) = conn.execute("TABLE handled")
-        (tmp_path / "receipt.txt").unlink()  # running the job again would fail
-        body = '{"order":1001}'
-        headers = sign((tmp_path / "jobs.secret").read_text(), body, message_id=delivery_id)
-        headers |= {
-            "content-type": "application/json",
-            "redrive-event-type": "jobs.receipt",
-            "redrive-event-version": "2",
-        }
-        with httpx2.Client(base_url=f"http://127.0.0.1:{port}", headers=headers, trust_env=False, timeout=60) as client:
-            assert [client.post("/jobs", content=content).status_code for content in (body, "{}")] == [204, 401]
+        Path("receipt.txt").unlink()  # running the job again would fail
+        body = '{"type":"jobs.receipt","version":null,"tenant":"acme","data":{"order":1001}}'
+        headers = sign(Path("jobs.secret").read_text(), body, message_id=delivery_id)
+        options: dict[str, Any] = {"headers": headers | {"content-type": "application/json"}, "trust_env": False}
+        with httpx2.Client(base_url=f"http://127.0.0.1:{guide.port}", timeout=60, **options) as client:
+            contents = (body, body.replace("acme", "evil"))
+            assert [client.post("/jobs", content=content).status_code for content in contents] == [204, 401]
+
+        (move,) = re.findall(r"```sql\n(.*?)```", PAGE, re.DOTALL)
+        conn.execute(move.splitlines()[1].replace("1001, 2]", "1001, 1]"))
+        conn.execute(move)
+        reminders = "SELECT disposition FROM redrive.delivery_state ORDER BY seq OFFSET 1"
+        assert conn.execute(reminders).fetchall() == [(Disposition.CANCELLED,), (Disposition.WAITING,)]
 
         conn.execute("INSERT INTO sessions VALUES ('expired', '-infinity'), ('live', 'infinity')")
-        execute([*schedule, *add_tenant, "redrive destination test jobs --tenant acme"])
+        guide.execute([*guide.schedule, "redrive destination test jobs"])
         until(lambda: conn.execute("SELECT id FROM sessions").fetchall() == [("live",)])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("count", "seconds"), [(40, 0.2), pytest.param(300, 2, marks=pytest.mark.full)])
+def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
+    guide: Guide, count: int, seconds: float
+) -> None:
+    slow_job = f"""'jobs.slow': async (db) => {{
+      if (pool.waitingCount) throw new Error('a request is waiting for a connection')
+      await db.query('SELECT pg_sleep({seconds})')
+    }},"""
+    server = Path("server.mjs")
+    server.write_text(server.read_text().replace("const jobs = {", "const jobs = {" + slow_job))
+    items = [{"event_type": "jobs.slow", "payload": {}, "event_id": n, "tenant": f"t{n % 7}"} for n in range(count)]
+    with guide.running() as conn:
+        conn.execute("SELECT redrive.publish_many(%s)", [json.dumps(items)])
+        until(lambda: conn.execute("TABLE redrive.attempt").rowcount >= count, timeout_s=180)
+        assert conn.execute("SELECT outcome, count(*) FROM redrive.attempt GROUP BY 1").fetchall() == [
+            ("delivered", count)
+        ]
+        assert conn.execute("TABLE handled").rowcount == count

@@ -15,19 +15,20 @@ from tests.support.repairs import delete_wakeup_records
 
 from redrive.domain.breaker import HEARD_US
 from redrive.domain.gates import Gate
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK, executor_of
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.pools import PRIORITIES
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import SECOND
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.gates import CONFIGURATION, GateView
 from redrive.ledger.stats.duties import DutyKind
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import Sandbox
 from redrive.webhooks.settings import DestinationSettings
 
 EVENT_TYPES = ("order.paid", "order.shipped", "user.created")
+JOB_TYPES = ("jobs.mail", "jobs.report")
 LIMITS = ({"rate": "1/h"}, {"rate": "1/h", "burst": 3}, {"rate": "1/s"}, {"concurrency": 1}, {"concurrency": 2})
 WAITS_S = (3, 12)
 """The lengths of timed pauses and of Retry-After."""
@@ -68,15 +69,23 @@ class LivenessMachine(Machine):
         self.worker.add(choice([pools, pools[split:]]), VERSIONS[:1])
 
     def _add_destination(
-        self, tenant: str, name: str, event_types: tuple[str, ...], credential: str | None
+        self,
+        tenant: str,
+        name: str,
+        event_types: tuple[str, ...],
+        credential: str | None,
+        channels: tuple[str, ...] = (),
     ) -> tuple[Request, tuple[str, ...]]:
-        """Return a template of the destination's deliveries, and its event types. No request is ever sent to it."""
+        """Return a template of the destination's deliveries, and its event types. No request is ever sent to it.
+
+        A destination of the tenant ``default`` is internal.
+        """
         settings = DestinationSettings(
-            f"https://127.0.0.1/{name}", event_types, policy=POLICY, credential_scope=credential
+            f"https://127.0.0.1/{name}", event_types, policy=POLICY, credential_scope=credential, channels=channels
         )
         destination_id = to_text("dst", self.random.randbytes(16))  # it decides the order of claims
         with mock.patch("redrive.webhooks.destinations.new_destination_id", return_value=destination_id):
-            self.app.destinations.add(name, settings, tenant=tenant)
+            self.app.destinations.add(name, settings, tenant=tenant, internal=tenant == "default")
         return Request(tenant, WEBHOOK, "", destination=destination_id, credential=credential), event_types
 
     def run(self, step_count: int) -> None:
@@ -214,7 +223,7 @@ class LivenessMachine(Machine):
 
     def retry_after(self) -> None:
         job, wait_s = self._pick(job for job in self.leases if job.request.destination), self._pick(WAITS_S)
-        if job.request.handler == WEBHOOK:
+        if executor_of(job.request.handler) == WEBHOOK:
             outcome = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429)
         else:
             outcome = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, block_destination=True)
@@ -236,7 +245,7 @@ class LivenessMachine(Machine):
         self.pause_ends_s[scope] = self.model.now_s + wait_s
 
     def _limited_gates(self) -> list[Gate]:
-        return [view.gate for view in self.app.limits.list() if view.origin]
+        return [view.gate for view in self.app.limits.list() if view.origin not in (None, CONFIGURATION)]
 
     def set_limit(self) -> None:
         """Add a limit, or change one if there are three, because more would leave no work running."""
@@ -257,7 +266,7 @@ class LivenessMachine(Machine):
         """Remove or relax every limit. Some blocks and circuit breakers are left to end by themselves."""
         self.worker.report()
         for view in self.app.limits.list():
-            if view.origin and self.random.random() < 0.5:
+            if view.origin not in (None, CONFIGURATION) and self.random.random() < 0.5:
                 self.app.limits.clear(view.gate)
             elif view.origin:
                 self.app.limits.set(view.gate, rate=view.rate and "1000/s", concurrency=view.concurrency and 8)
@@ -280,6 +289,32 @@ class LivenessMachine(Machine):
             else:
                 break
         self.comparison.check_states()
+
+
+class RoutingMachine(LivenessMachine):
+    """Also publishes the jobs of an internal destination that all tenants share, and events with channels."""
+
+    def __init__(self, sandbox: Sandbox, seed: int) -> None:
+        super().__init__(sandbox, seed)
+        self.internal, _ = self._add_destination("default", "jobs", ("jobs.**",), None)
+        self.project, _ = self._add_destination(TENANTS[0], "project", (), None, channels=("a",))
+        for member in self.worker.members:
+            if (WEBHOOK, 1) in member.routes:
+                member.routes += [(HTTP_JOB_PREFIX + job_type, 1) for job_type in JOB_TYPES]
+
+    def _choose_weights(self) -> dict[Callable[[], None], float]:
+        return super()._choose_weights() | {self.publish_routed: 9}
+
+    def publish_routed(self) -> None:
+        tenant, event_type, key = self._pick(TENANTS), self._pick((*JOB_TYPES, "task.done")), next(self.keys)
+        sequence, channel = self._pick("ab") if self._happens("sequence") else None, self._pick("ab")
+        event = self.app.publish(event_type, 0, event_id=key, tenant=tenant, sequence=sequence, channels=[channel])
+        templates = [self.project] if (tenant, channel) == (self.project.tenant, "a") else []
+        if event_type in JOB_TYPES:
+            templates = [replace(self.internal, tenant=tenant, handler=HTTP_JOB_PREFIX + event_type)]
+        for template, delivery_id in zip(templates, event.deliveries, strict=True):
+            self._log("->", job := self.model.enqueue(replace(template, key=key, sequence=sequence)))
+            self.comparison.bind(job, delivery_id)
 
 
 class LostWakeupMachine(LivenessMachine):

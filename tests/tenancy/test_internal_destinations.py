@@ -77,3 +77,12 @@ def test_restricted_token_publishes_and_selects_only_its_own_jobs(world, jobs, l
     assert client.plans.preview(Resend(destination="jobs")).tenants in ((), ("acme",))
     assert client.bulk.cancel(selection, reason="testing").count == 1
     assert world.app.operations.show(foreign).disposition == "waiting"
+
+
+def test_channel_of_the_same_name_does_not_join_two_tenants(world):
+    settings = DestinationSettings("https://crm.example/", channels=("project-1",))
+    own, foreign = (world.app.destinations.add("crm", settings, tenant=tenant) for tenant in ("acme", "zenith"))
+    event = world.client(tenants=["acme"]).publish("task.done", {}, event_id=1, tenant="acme", channels=["project-1"])
+    reached = {world.app.operations.show(delivery_id).destination for delivery_id in event.deliveries}
+    assert reached == {own.destination_id, world.own.destination}
+    assert not world.app.plans.preview(Resend(destination=foreign.destination_id, backfill=True)).copies

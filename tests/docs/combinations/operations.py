@@ -16,7 +16,7 @@ from redrive.recovery.resend import Resend
 
 NEW_PAYLOAD = {"name": SUBJECT, "version": 2}
 REASON = "test"
-JOBS, EVENTS = ("job",), ("event",)
+JOBS, EVENTS, HTTP_JOBS = ("job",), ("event",), ("http",)
 
 
 class Operation(NamedTuple):
@@ -26,7 +26,7 @@ class Operation(NamedTuple):
     """Acts on a scenario's subject. If that suspends the subject, returns the function that lets it continue."""
     after: str | None = None
     """The outcome of an attempt that the subject needs first."""
-    kinds: tuple[str, ...] = JOBS + EVENTS
+    kinds: tuple[str, ...] = JOBS + EVENTS + HTTP_JOBS
 
 
 def retry(scenario):

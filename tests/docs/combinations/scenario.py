@@ -5,7 +5,7 @@ import json
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from redrive import UNIQUE, AddressPolicy, JobSpec, NotFound, Permanent, Policy, Redrive, Retry
+from redrive import UNIQUE, AddressPolicy, DestinationSettings, JobSpec, NotFound, Permanent, Policy, Redrive, Retry
 from redrive.domain.units import SECOND
 from redrive.testing.inbox import SandboxReceiver
 
@@ -93,7 +93,7 @@ class JobScenario:
 
 
 class EventScenario(JobScenario):
-    """A scenario whose deliveries are events for a customer's endpoint."""
+    """A scenario whose deliveries are events for a customer's endpoint, which listens to one channel."""
 
     handler = "webhook"
 
@@ -104,7 +104,7 @@ class EventScenario(JobScenario):
         super().__init__(url, clock, address_policy=addresses, secret_keys=["env:REDRIVE_SECRET_KEY"])
         self.app.configure_webhooks(endpoint_template={"policy": POLICY, "overrides": {"422": "permanent"}})
         self.customer = self.app.endpoints(TENANT)
-        self.endpoint = self.customer.create(self.receiver.url).id
+        self.endpoint = self.customer.create(self.receiver.url, channels=["project"]).id
 
     def _respond(self, headers, body):
         name = json.loads(body)["name"]
@@ -117,5 +117,25 @@ class EventScenario(JobScenario):
 
     def submit(self, spec):
         options = {name: getattr(spec, name) for name in ("tenant", "scope", "sequence", "on_dead", "delay", "at")}
-        event = self.app.publish("order.paid", spec.payload, event_id=spec.key, **options)
+        event = self.app.publish("order.paid", spec.payload, event_id=spec.key, channels=["project"], **options)
         return event.deliveries[0] if event.created else self.subject
+
+
+class HttpJobScenario(EventScenario):
+    """A scenario whose deliveries are jobs for an internal destination. The endpoint must get none of them."""
+
+    handler = "http/order.paid"
+
+    def __init__(self, url, clock):
+        super().__init__(url, clock)
+        settings = DestinationSettings(self.receiver.url, ("order.paid",), policy=POLICY, allow_http=True)
+        self.app.destinations.add("jobs", settings, internal=True)
+
+    def _respond(self, headers, body):
+        return super()._respond(headers, json.dumps(json.loads(body)["data"]))
+
+    def close(self):
+        try:
+            assert not self.customer.deliveries(self.endpoint).items
+        finally:
+            super().close()

@@ -12,7 +12,7 @@ import pytest
 from tests.docs.combinations import operations
 from tests.docs.combinations.operations import OPERATIONS, Operation
 from tests.docs.combinations.options import EVENT_OPTIONS, OPTIONS, Callback, Key
-from tests.docs.combinations.scenario import EventScenario, JobScenario
+from tests.docs.combinations.scenario import EventScenario, HttpJobScenario, JobScenario
 from tests.support.endpoints_rig import KEY
 from tests.support.reads_support import START, ledger_location
 
@@ -43,7 +43,7 @@ QUICK_CELLS = {
     ("debounce", "callback"),
     ("debounce", "delay"),
 }
-"""The cells whose first case runs on SQLite in CI."""
+"""The cells whose first case, and whose sequences of HTTP jobs, run on SQLite in CI."""
 
 
 def read_tables():
@@ -84,7 +84,7 @@ def variants(name, column):
         for number, other in enumerate(OPTIONS[column]):
             yield str(number), "job", [other], Operation(lambda scenario: None)
         return
-    kinds = ["job"] if name not in EVENT_OPTIONS else ["event"] if column == "resend" else ["job", "event"]
+    kinds = ["job"] * (name not in EVENT_OPTIONS or column != "resend") + ["event", "http"] * (name in EVENT_OPTIONS)
     for operation, kind in product(OPERATIONS[column], kinds):
         if kind in operation.kinds:
             yield f"{operation.apply.__name__}-{kind}", kind, [], operation
@@ -95,7 +95,11 @@ def cases():
     for name, column, word in dict.fromkeys(cells):
         ways = product(("sqlite", "postgres"), enumerate(OPTIONS[name]), variants(name, column))
         for index, (ledger, (number, option), (label, kind, other_options, operation)) in enumerate(ways):
-            marks = [] if index == 0 and (name, column) in QUICK_CELLS else [pytest.mark.full]
+            is_quick = (index == 0 or (ledger, kind, name) == ("sqlite", "http", "sequence")) and (
+                name,
+                column,
+            ) in QUICK_CELLS
+            marks = [] if is_quick else [pytest.mark.full]
             case_id = f"{ledger}-{name}{number or ''}+{column}-{label}"
             yield pytest.param(ledger, kind, [option, *other_options], operation, word, id=case_id, marks=marks)
 
@@ -106,7 +110,7 @@ def scenario(request, kind, tmp_path, monkeypatch):
     location = ledger_location(request, tmp_path)
     url = location if isinstance(location, str) else f"sqlite:///{location}"
     clock = Clock(datetime.fromtimestamp(START / 1e6, UTC))
-    with closing({"job": JobScenario, "event": EventScenario}[kind](url, clock)) as instance:
+    with closing({"job": JobScenario, "event": EventScenario, "http": HttpJobScenario}[kind](url, clock)) as instance:
         yield instance
 
 
