@@ -14,7 +14,7 @@ from tests.support.copies import copy_of
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
 
-from redrive import DestinationSettings, InvalidInput, NotFound, Policy, Redrive
+from redrive import Conflict, DestinationSettings, InvalidInput, NotFound, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -84,6 +84,14 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
         assert {copy.event for copy in saas.app.plans.preview(selection).copies} == {order.event_id}
     saas.app.destinations.remove("jobs", reason="replaced")
     assert saas.app.plans.preview(backfill).event_types == ("jobs.early", "order.paid")
+
+
+@on_sqlite
+def test_example_of_a_job_type_is_refused(saas):
+    saas.configure(event_types={"jobs.reset": {"description": "Listed by mistake.", "example": {}}})
+    add_internal(saas)
+    with pytest.raises(Conflict):
+        saas.acme.send_example(saas.acme.create(saas.hooks.url("/acme")), "jobs.reset")
 
 
 def test_resent_job_keeps_its_tenant_and_handler(saas):

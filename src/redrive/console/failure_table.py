@@ -10,6 +10,8 @@ from redrive.console.formatting import Badge, capitalize_first, format_minute
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import stacked_bars
 from redrive.domain.actor import Role
+from redrive.domain.handlers import is_http_job
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
 from redrive.insight.failures.survey import MAX_GROUPS
@@ -138,6 +140,9 @@ def destination_failures(visit: UserContext, health: DestinationSummary) -> Fail
     """Return the table of a registered destination's failures, or None if it is known to have none."""
     if health.tenant is None or (health.assessed and health.failure_state is None):
         return None
-    report = visit.app.failures.list(tenant=health.tenant, limit=MAX_GROUPS, actor=visit.actor)
-    groups = [group for group in report.groups if group.destination == health.destination]
+    report = visit.app.failures.list(tenant=health.tenant or None, limit=MAX_GROUPS, actor=visit.actor)
+    if health.tenant == NO_OWNER:
+        groups = [group for group in report.groups if is_http_job(group.handler or "")]
+    else:
+        groups = [group for group in report.groups if group.destination == health.destination]
     return build_table(visit, report, groups, len(groups))

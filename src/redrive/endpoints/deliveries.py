@@ -40,7 +40,7 @@ from redrive.endpoints.store import (
     spend_quota,
     url_changed_at,
 )
-from redrive.errors import InvalidInput, NotFound, RateLimited
+from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import hold_word
@@ -189,6 +189,8 @@ class EndpointDeliveries(TenantService):
             (result,) = self._ledger.submit_own(tx, now, request)
             if result.decided is not AcceptResult.CREATED:
                 raise RateLimited("too many deliveries are waiting; try again later")
+            if not result.deliveries:  # the catalog lists a job type of an internal destination
+                raise Conflict(f"events of type {entry.name} are not sent to endpoints", param="event_type")
             redelivery.allow_attempt_now(tx, now, locked)
             (delivery,) = delivery_records(tx, now, [timeline.load_delivery(tx, result.deliveries[0].seq)])
             details = json.dumps({"delivery": delivery.id, "event_type": entry.name})

@@ -72,7 +72,11 @@ class FanOut:
 
     def _match(self, tx: Tx, tenant: str, event_type: str, target: str | None) -> list[Subscriber]:
         subscriptions = Subscriptions(tx)
-        rows = [*destinations.list_destinations(tx, tenant), *destinations.list_destinations(tx, NO_OWNER)]
+        if target is None:
+            rows = [*destinations.list_destinations(tx, tenant), *destinations.list_destinations(tx, NO_OWNER)]
+        else:
+            row = destinations.find(tx, target)
+            rows = [row] if row is not None and row.tenant in (tenant, NO_OWNER) else []
         return [
             Subscriber(
                 destination_id=row.destination_id,
@@ -83,8 +87,7 @@ class FanOut:
                 channels=row.channels,
             )
             for row in sorted(rows, key=lambda row: row.destination_id)
-            if target in (None, row.destination_id)
-            and subscriptions.accepts(row, event_type, is_addressed=target is not None)
+            if subscriptions.accepts(row, event_type, is_addressed=target is not None)
         ]
 
 

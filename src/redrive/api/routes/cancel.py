@@ -36,9 +36,9 @@ class KeyCancellation:
 class KeyCancellationResult:
     """The key's deliveries by their state. All are 0 if the key is unknown."""
 
-    cancelled: Annotated[int, field_doc("Deliveries that were waiting, and will never run.")]
-    running: Annotated[int, field_doc("Deliveries that are cancelled unless their running attempt succeeds.")]
-    finished: Annotated[int, field_doc("Deliveries that had already succeeded, failed or been cancelled.")]
+    cancelled: int
+    running: int
+    finished: int
 
 
 def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResult:

@@ -137,7 +137,7 @@ class PublishedEvent:
     event: str
     created: bool
     deliveries: Sequence[str]
-    warning: Annotated[str | None, field_doc("Why nobody receives a new event that names a `destination`.")] = None
+    warning: str | None = None
 
 
 async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[PublishedEvent]:

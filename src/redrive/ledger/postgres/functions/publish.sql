@@ -64,10 +64,12 @@ BEGIN
                {schema}.flow_of(x.handler, a.version, d.destination_id, a.tenant) AS flow,
                {schema}.share_of(a.tenant) AS share
         FROM audience a,
-             LATERAL (SELECT * FROM {schema}.destination WHERE tenant IN (a.tenant, '') OFFSET 0) d,
+             LATERAL (SELECT * FROM {schema}.destination WHERE a.target IS NULL AND tenant IN (a.tenant, '')
+                      UNION ALL
+                      SELECT * FROM {schema}.destination WHERE destination_id = a.target AND tenant || '' IN (a.tenant, '')
+                      OFFSET 0) d,
              LATERAL (SELECT CASE d.tenant WHEN '' THEN 'http/' || a.type ELSE 'webhook' END) x (handler)
         WHERE CASE
-          WHEN d.destination_id <> a.target THEN false
           WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
                AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
