@@ -41,7 +41,7 @@ def test_pages_show_the_destination_and_its_job_type(saas, failing):
         f"/destinations/{jobs}/settings": "jobs.**",
         f"/destinations/{jobs}/remove": "jobs",
         f"/deliveries/{delivery}": "t0",
-        "/deliveries?q=destination:jobs": "t5",
+        "/deliveries?q=jobs&state=dead": "t5",
     }.items():
         response = browser.get(path)
         assert (path, response.status_code, expected in response.text) == (path, 200, True)

@@ -188,7 +188,7 @@ def test_documented_signature_matches_the_function(empty_ledger: Ledger, name: s
         " WHERE p.pronamespace = 'redrive'::regnamespace AND p.proname = %s",
         name,
     )
-    assert " ".join(block[1].split()) == re.sub(r"::[a-z ]+", "", arguments)
+    assert " ".join(block[1].split()) == re.sub(r"::[a-z ]+(\[\])?", "", arguments)
     assert block[2] == result
 
 
