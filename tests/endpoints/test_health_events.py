@@ -83,3 +83,13 @@ def test_notice_waits_for_a_destination_that_may_receive_it(saas, recipient, cap
 def test_template_cannot_have_two_recipients(saas):
     with pytest.raises(ConfigError):
         saas.configure(notify="task", notify_destination="jobs")
+
+
+def test_internal_destination_gets_each_notice_with_the_endpoints_tenant(saas):
+    saas.configure(notify_destination="jobs", **TEMPLATE)
+    saas.app.destinations.add("jobs", DestinationSettings(saas.hooks.url("/jobs"), allow_http=True), internal=True)
+    respond(saas, saas.acme.create(saas.hooks.url("/broken")), 500, 500, 500, 500, 200, 410)
+    saas.work(after=1)
+    assert [(path, body["tenant"], body["data"]["status"]) for path, _, body in notices(saas)] == [
+        ("/jobs", "acme", status) for status in ("failing", "recovered", "disabled")
+    ]

@@ -13,6 +13,7 @@ from functools import lru_cache
 from pathlib import PurePosixPath
 from typing import Any, Final, Self
 
+from redrive.domain.channels import read_channels
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
 from redrive.domain.units import Microseconds, warn_of_unix_seconds
@@ -33,6 +34,14 @@ MAX_FILTERS: Final = 64
 _MAX_SHARED: Final = 256
 _STANDARD_ONLY: Final = (STANDARD,)
 _DECODER: Final = json.JSONDecoder()
+
+
+class _DefaultOutcome(str):
+    __slots__ = ()
+
+
+DEFAULT_CERTIFICATE: Final[str] = _DefaultOutcome("permanent")
+"""The default of ``certificate``. Unlike an explicit ``"permanent"``, an internal destination replaces it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +68,8 @@ class DestinationSettings:
 
     Attributes:
         url: URL that receives the POST requests.
-        event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events.
+        event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events or, for
+            an internal destination, only those addressed to it.
         scope: Scope assigned to deliveries whose event has none.
         policy: Retry policy. ``policy.on_unknown`` controls attempts that may have taken effect.
         timeouts: Request timeouts, in seconds.
@@ -69,7 +79,8 @@ class DestinationSettings:
         duplicate_status: A status that counts as delivered and reports a duplicate.
         duplicate_header: Response header that reports a duplicate when its value is ``true``.
         overrides: (status or range, outcome) pairs, such as ``("404", "retryable")``.
-        certificate: Outcome of a TLS certificate error: ``permanent`` or ``retryable``.
+        certificate: Outcome of a TLS certificate error: ``permanent`` or ``retryable``. The default for an internal
+            destination is ``retryable``.
         confirm: Name of a function registered with ``Redrive.confirm``. Required if ``policy.on_unknown`` is
             ``confirm``.
         allow_http: Allow a plain HTTP URL. The SSRF policy must allow it too.
@@ -84,6 +95,7 @@ class DestinationSettings:
             together.
         signatures: Names of the signature formats and functions that sign each request, such as ``standard``,
             ``github``, ``stripe`` or ``svix``.
+        channels: Up to 10 names. If there are any, the destination gets only the events that have one of them.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -100,7 +112,7 @@ class DestinationSettings:
     duplicate_status: int | None = None
     duplicate_header: str = DUPLICATE_HEADER
     overrides: tuple[tuple[str, str], ...] = ()
-    certificate: str = "permanent"
+    certificate: str = DEFAULT_CERTIFICATE
     confirm: str | None = None
     allow_http: bool = False
     ca_file: str | None = None
@@ -112,6 +124,7 @@ class DestinationSettings:
     max_response_body: int = 65_536
     credential_scope: str | None = None
     signatures: tuple[str, ...] = _STANDARD_ONLY
+    channels: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         parse_url(self.url)
@@ -130,6 +143,7 @@ class DestinationSettings:
             parse_ref(secret.ref, "secrets")
         if self.signatures != _STANDARD_ONLY:
             object.__setattr__(self, "signatures", read_signatures(self.signatures))
+        object.__setattr__(self, "channels", read_channels(self.channels))
         self.table()
         if self.policy.on_unknown is OnUnknown.CONFIRM and self.confirm is None:
             raise InvalidInput(
@@ -207,6 +221,8 @@ class DestinationSettings:
             del data["credential_scope"]  # keeps the destination readable by older versions
         if self.signatures == _STANDARD_ONLY:
             del data["signatures"]
+        if not self.channels:
+            del data["channels"]
         data["policy"] = json.loads(self.policy.spec())
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 

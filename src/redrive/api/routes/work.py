@@ -34,7 +34,7 @@ from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
 T = TypeVar("T")
 MAX_BATCH_SIZE: Final = 500
-_KEY: Final = FieldFormat(
+KEY_FORMAT: Final = FieldFormat(
     {
         # Client generators need one type per alternative, and "items" on every array.
         "oneOf": [
@@ -50,7 +50,7 @@ _KEY: Final = FieldFormat(
 )
 JsonKey = Annotated[
     Any,
-    _KEY,
+    KEY_FORMAT,
     field_doc(
         'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
         '`5` and `"5"` are different keys. Required unless `unique` is true.'
@@ -106,7 +106,7 @@ class NewEvent:
     occurred_at: datetime | None = None
     destination: Annotated[
         str | None,
-        field_doc("Name or ID of the only destination or endpoint that gets the event, if it subscribes to the type."),
+        field_doc("Name or ID of the only destination or endpoint that gets the event. Check the result's `warning`."),
     ] = None
     sequence: Annotated[
         str | None, field_doc("Each destination gets the events with this key one at a time, in the order accepted.")
@@ -115,6 +115,10 @@ class NewEvent:
     delay: Time = None
     at: datetime | None = None
     version: int | None = None
+    channels: Annotated[
+        tuple[str, ...] | None,
+        field_doc("Up to 10 names, such as a project's ID. A destination with `channels` needs one of them to match."),
+    ] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +137,7 @@ class PublishedEvent:
     event: str
     created: bool
     deliveries: Sequence[str]
+    warning: str | None = None
 
 
 async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[PublishedEvent]:
@@ -151,7 +156,9 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
         raise _with_index(
             exc, events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes)
         ) from None
-    return PageResponse([PublishedEvent(result.event_id, result.created, result.deliveries) for result in results])
+    return PageResponse(
+        [PublishedEvent(result.event_id, result.created, result.deliveries, result.warning) for result in results]
+    )
 
 
 def _check_destinations(caller: Caller, events: Sequence[Event]) -> None:
@@ -159,8 +166,8 @@ def _check_destinations(caller: Caller, events: Sequence[Event]) -> None:
 
     def query(tx: Tx) -> None:
         for tenant, name in dict.fromkeys((event.tenant, event.destination) for event in events):
-            if name is not None:
-                lookup.resolve_destination(tx, caller.actor, check_label(name, "destination"), tenant)
+            if name is not None and lookup.find_internal(tx, check_label(name, "destination")) is None:
+                lookup.resolve_destination(tx, caller.actor, name, tenant)
 
     caller.app.ledger.read_sync(query)
 
@@ -184,6 +191,7 @@ def _to_event(request: NewEvent) -> Event:
         delay=request.delay,
         at=request.at,
         version=request.version,
+        channels=request.channels or (),
         sequence=request.sequence,
         on_dead=cast("OnDead", request.on_dead),
     )

@@ -6,6 +6,7 @@ from collections import Counter
 from functools import cache, cached_property
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import executor_of
 from redrive.domain.pools import serves
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.stats import backlog, fleet
@@ -97,5 +98,6 @@ class FleetActivity:
         return [
             worker
             for worker in self.workers
-            if handler in (handlers := {name for name, _ in worker.routes}) and serves(worker.pools, pool, handlers)
+            if executor_of(handler) in (handlers := {name for name, _ in worker.routes})
+            and serves(worker.pools, pool, handlers)
         ]

@@ -9,6 +9,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
@@ -32,7 +33,7 @@ from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.maintenance.refused_sweeps import list_refusals
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
-from redrive.ledger.stats import backlog, duties, load, replays
+from redrive.ledger.stats import backlog, duties, load, replays, unsent
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
@@ -84,7 +85,11 @@ def survey_health(
     if within == _EVERYTHING:
         survey.add_dead_letters()
         survey.add_background_work()
-        survey.add_stuck_schedules()
+        sources = unsent.find_sources(tx, now)
+        if sources.has_event_schedules:
+            survey.add_stuck_schedules()
+        if sources.has_unsent_events:
+            survey.add_unsent_events()
         survey.add_refused_sweeps()
         survey.add_unreachable_batches()
         survey.add_overloads()
@@ -118,7 +123,7 @@ class _Survey:
             return groups
         sampled = {group.destination for group in groups}
         missed = [row for row in self._finder.destinations.values() if row.destination_id not in sampled]
-        missed = [row for row in missed if not (row.is_removed or row.is_disabled_by_customer)]
+        missed = [row for row in missed if row.tenant and not (row.is_removed or row.is_disabled_by_customer)]
         missed.sort(
             key=lambda row: (not row.enabled, row.is_endpoint, -(row.secrets_expired_at or row.disabled_at or 0))
         )
@@ -140,7 +145,7 @@ class _Survey:
         closed = [gate for gate in closed if _EVERYTHING in (self._within, gate) or gate == self._within]
         closed = [gate for gate in closed if gate in self._finder.pauses or gate.name not in self._finder.destinations]
         registered = destination_names(self._tx, [gate.name for gate in closed if gate.kind is GateKind.DESTINATION])
-        owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items()}
+        owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items() if tenant}
         owners |= {gate: gate.name for gate in closed if gate.kind is GateKind.TENANT}
         visible = [gate for gate in closed if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
         self._finder.load_limits(visible)
@@ -237,7 +242,8 @@ class _Survey:
             )
             scopes = {_EVERYTHING, Gate(GateKind.HANDLER, WEBHOOK), Gate(GateKind.TENANT, tenant), gate_of(scope)}
             if (
-                self._within not in scopes
+                tenant == NO_OWNER  # its jobs are reported by handler
+                or self._within not in scopes
                 or self._tenant not in (None, tenant)
                 or (group and _only_stops_sequences(group))
             ):
@@ -288,6 +294,16 @@ class _Survey:
             scope = CauseScope("schedule", schedule.name, schedule.tenant)
             describe = partial(wording.stuck_schedule, schedule)
             self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
+
+    def add_unsent_events(self) -> None:
+        """Add the destinations that events named in vain. A removal or a customer's subscriptions are deliberate."""
+        groups = unsent.list_unsent(self._tx, self._now, self._tenant)
+        is_truncated = sum(events.size for events in groups) >= unsent.MAX_READ
+        for events in groups:
+            severity = INFO if events.is_endpoint or events.is_removed else WARNING
+            scope = CauseScope("destination", events.destination_id, events.tenant or None)
+            cause = Cause(BlockerCode.UNSENT, severity, scope, events.since_at, partial(wording.unsent, events))
+            self.blockers.add(cause, Count(events.size, is_truncated))
 
     def add_refused_sweeps(self) -> None:
         """Add the cleanup policies whose sweeps cannot start, and so leave no delivery to find."""

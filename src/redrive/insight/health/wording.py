@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import runs_user_code
+from redrive.domain.internal import NO_OWNER, destination_arguments
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
@@ -24,14 +25,17 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
+from redrive.ledger.stats.unsent import UnsentEvents
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tables.watches import QueueStall
-from redrive.ledger.times import format_utc
+from redrive.ledger.times import format_iso, format_utc
 from redrive.ledger.tx import Tx
 
 _ASK_OPERATOR: Final = "an operator can see the details in the status of all tenants"
 _SHARED_STATES: Final = {
+    BlockerCode.DISABLED: "is disabled",
+    BlockerCode.SECRETS_EXPIRED: "has no valid signing secret",
     BlockerCode.PAUSED: "is paused",
     BlockerCode.THROTTLED: "is rate limiting us",
     BlockerCode.BREAKER_OPEN: "has an open circuit breaker",
@@ -72,7 +76,7 @@ def worker_command(names: Iterable[str]) -> str:
 
 def of_tenant(tenant: str) -> str:
     """Return the words that follow the name of a tenant's object."""
-    return "" if tenant == "default" else f" of tenant {tenant}"
+    return "" if tenant in ("default", NO_OWNER) else f" of tenant {tenant}"
 
 
 def _since(at: int | None, now: int) -> str:
@@ -236,13 +240,22 @@ def secrets_expired(destination: UnusableDestination, expired_at: int) -> Wordin
 
 
 def _arguments(destination: UnusableDestination) -> str:
-    return f"{shlex.quote(destination.name)} --tenant {shlex.quote(destination.tenant)}"
+    return destination_arguments(destination.name, destination.tenant)
 
 
 def failing(subject: str, cause: str, command: str | None, *, is_imported: bool = False) -> Wording:
     is_in_doubt = is_imported or "--allow-in-doubt" in shlex.split(command or "")
     check = " and check that a second run is safe" if is_in_doubt else ""
     return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
+
+
+def unsent(events: UnsentEvents) -> Wording:
+    subject = f"destination {events.name}{of_tenant(events.tenant)}"
+    summary = f"nobody receives the events of type {events.event_type} that name {subject}"
+    if events.is_removed:
+        return Wording(f"{summary}, which was removed", "publish them to another destination")
+    command = f"redrive resend --backfill --destination {events.destination_id} --since {format_iso(events.since_at)}"
+    return Wording(summary, "subscribe it to the type, then backfill them", command)
 
 
 def stuck_schedule(schedule: StuckSchedule) -> Wording:

@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 
 from redrive.domain.delivery import Disposition
+from redrive.domain.handlers import HTTP_JOB_PREFIX
 from redrive.domain.identity import to_text, webhook_delivery_id
+from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
@@ -25,8 +27,6 @@ from redrive.ledger.tables.destinations import is_endpoint
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
-_OWN_EVENTS: Final = "redrive."
-"""Type prefix of redrive's own events, which customers' endpoints never get."""
 _CORRECTION: Final = "redrive/corrected/"
 """Key prefix of a corrected event, which is meant for one destination only."""
 
@@ -42,6 +42,8 @@ class MatchingEvent(NamedTuple):
     """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
     was_cancelled: bool = False
     delayed_until: int | None = None
+    channels: str | None = None
+    """The stored channels, which are empty if there are none. None if the event is addressed, and ignores channels."""
 
     @property
     def exclusion(self) -> ExclusionReason | None:
@@ -54,7 +56,7 @@ class MatchingEvent(NamedTuple):
 
 
 def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[MatchingEvent]:
-    """Yield a tenant's events that match the filters for type, key and time, newest first."""
+    """Yield a tenant's events that match the filters for type, key and time, newest first. Omit its jobs."""
     e, d = event.c, delivery.c
     disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
     sent_count = sa.select(sa.func.count()).where(
@@ -62,17 +64,24 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         unindexed(tx, d.destination) == destination,
         disposition != int(Disposition.CANCELLED),
     )
-    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until)
+    job_count = sa.select(sa.func.count()).where(
+        d.event_seq == e.event_seq,
+        sa.func.substr(d.handler, 1, len(HTTP_JOB_PREFIX)) == HTTP_JOB_PREFIX,
+        sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX,
+    )
+    channels = sa.case((e.destination.is_(None), sa.func.coalesce(e.channels, "")))
+    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until, channels)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
+        job_count.correlate(event).scalar_subquery() == 0,
         *event_id_clauses(filters),
         *event_type_clauses(tx, e.event_type, filters),
         *time_range_clauses(e.accepted_at, filters.since, filters.until),
     )
     if is_endpoint(tx, destination):
-        query = query.where(sa.func.substr(e.event_type, 1, len(_OWN_EVENTS)) != _OWN_EVENTS)
+        query = query.where(sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX)
     query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
     while rows := tx.rows(
@@ -87,7 +96,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         }
         cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
         for delivery_id, row in zip(ids, rows, strict=True):
-            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, count = row
+            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, event_channels, count = row
             yield MatchingEvent(
                 id=to_text("evt", bytes(raw_id)),
                 event_type=event_type,
@@ -96,5 +105,6 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
                 was_sent=count > 0 or delivery_id in purged_ids,
                 was_cancelled=event_seq in cancelled,
                 delayed_until=delayed_until,
+                channels=event_channels,
             )
         high = rows[-1][0]

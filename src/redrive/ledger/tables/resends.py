@@ -33,6 +33,9 @@ class StoredEvent(NamedTuple):
     event_type: str
     envelope_version: int
     has_delivery: bool
+    tenant: str
+    channels: str | None
+    """As in ``queries.events.MatchingEvent``."""
 
 
 def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:

@@ -1,8 +1,13 @@
 """Blockers and failure groups are the same for every kind of job. To cover another kind, add it to ``KINDS``."""
 
 import io
+import json
 import shlex
+import threading
+import uuid
 from collections.abc import Callable
+from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
 from asgiref.sync import async_to_sync
@@ -12,10 +17,11 @@ from shop.tasks_api import task
 from tests.support.hangs import report_hang
 from vendored import outages, purge
 
-from redrive import Policy
+from redrive import AddressPolicy, DestinationSettings, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.handlers import executor_of
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 from redrive.runtime.backlog import pool_routes, worker_routes
@@ -64,13 +70,44 @@ def django_neighbour():
     work("neighbour")
 
 
+class JobService(BaseHTTPRequestHandler):
+    def do_POST(self):
+        job = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        try:
+            work(job["type"])
+        except OSError:
+            self.send_error(500)
+        else:
+            self.send_response(204)
+            self.end_headers()
+
+    def log_message(self, *arguments):
+        pass
+
+
+def start_job_service(test):
+    server = test.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), JobService))
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+    test.addCleanup(server.shutdown)
+    app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [server.server_port], allow_http=True)
+    url = f"http://127.0.0.1:{server.server_port}/"
+    app.destinations.add(
+        "jobs", DestinationSettings(url, allow_http=True, policy=Policy(max_attempts=2)), internal=True
+    )
+
+
+def publish(event_type):
+    app.publish(event_type, {}, event_id=uuid.uuid4().hex, destination="jobs")
+
+
 class Kind(NamedTuple):
     """A job that fails while ``outages`` has the kind's name, and a healthy one that takes the same path."""
 
     handler: str
     enqueue: Callable[[], object]
     enqueue_neighbour: Callable[[], object]
-    file: str = "suites/work_kinds.py"
+    cause: str = "OSError at suites/work_kinds.py:"
+    set_up: Callable[[TransactionTestCase], None] = lambda test: None
 
 
 KINDS = {
@@ -79,7 +116,8 @@ KINDS = {
     "django_sync": Kind(django_sync.module_path, django_sync.enqueue, django_neighbour.enqueue),
     "django_async": Kind(django_async.module_path, django_async.enqueue, django_neighbour.enqueue),
     "django_retried": Kind(f"{django_retried.module_path}:retrying", django_retried.enqueue, django_neighbour.enqueue),
-    "purge": Kind(purge.module_path, purge.enqueue, django_neighbour.enqueue, "vendored/__init__.py"),
+    "purge": Kind(purge.module_path, purge.enqueue, django_neighbour.enqueue, "OSError at vendored/__init__.py:"),
+    "http": Kind("http/http", partial(publish, "http"), partial(publish, "neighbour"), "500", start_job_service),
 }
 
 
@@ -91,6 +129,7 @@ class KindTests:
         outages.clear()
         successes.clear()
         self.box = self.enterContext(DjangoSandbox())
+        self.kind.set_up(self)
         self.gate = Gate(GateKind.HANDLER, self.kind.handler)
 
     def blockers(self):
@@ -113,8 +152,8 @@ class KindTests:
         self.kind.enqueue_neighbour()
         self.box.drain()
         (group,) = app.failures.list().groups
-        assert (group.name, group.state, group.dead, group.error) == (self.kind.handler, "failing", 6, "OSError")
-        assert group.location.startswith(f"{self.kind.file}:")
+        assert (group.name, group.state, group.dead) == (self.kind.handler, "failing", 6)
+        assert self.kind.cause in group.cause
         blocker = self.blockers()["failing"]
         assert (blocker.severity, blocker.name) == ("incident", self.kind.handler)
 
@@ -151,7 +190,9 @@ class KindTests:
         self.kind.enqueue()
         self.kind.enqueue()
         worker = async_to_sync(app.ledger.register_worker)("hung", worker_routes(app), (), 4, None, 0, ())
-        claimed = async_to_sync(app.ledger.claim)(worker, pool_routes(app).routes, LaneDemand(2), HOUR)
+        pools = pool_routes(app)
+        pools.learn(pools.read_waiting())
+        claimed = async_to_sync(app.ledger.claim)(worker, pools.routes, LaneDemand(2), HOUR)
         self.box.clock.advance("1m")
         report_hang(app, claimed.leases, worker=worker)
         blocker = self.blockers()["hanging"]
@@ -163,7 +204,7 @@ class KindTests:
 
     def test_work_that_no_worker_has_loaded_is_named(self):
         self.kind.enqueue()
-        routes = [route for route in worker_routes(app) if route[0] != self.kind.handler]
+        routes = [route for route in worker_routes(app) if route[0] != executor_of(self.kind.handler)]
         async_to_sync(app.ledger.register_worker)("older", routes, (), 4, None, 0, ())
         (blocker,) = app.insight.health().blockers
         assert (blocker.code, blocker.scope, blocker.name) == ("unserved", "handler", self.kind.handler)

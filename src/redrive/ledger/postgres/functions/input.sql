@@ -423,7 +423,8 @@ BEGIN
     {statement destination_resolve(head::json ->> 'tenant', target)} INTO target_id;
     IF target_id IS NULL THEN
       PERFORM {schema}.bad_input(format('%sdestination must be the name or ID of a destination of tenant %s, not %s',
-                                        place, head::json -> 'tenant', to_json(target)));
+                                        place, head::json -> 'tenant', to_json(target)),
+                                 'an internal destination is accepted for every tenant');
     END IF;
   END IF;
   RETURN (SELECT head::jsonb || jsonb_build_object('payload_version', digits::integer, 'delay', t.wait, 'due', t.due,
@@ -431,4 +432,47 @@ BEGIN
           FROM {schema}.timing_of(delay, at, place) AS t);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options TO PUBLIC;   -- see submit.sql
+
+-- Validate an event's sequence, and add it to a head as a domain.ordering.Ordering. An integer means its decimal text.
+CREATE OR REPLACE FUNCTION {schema}.with_sequence(head text, sequence json, on_dead text, place text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  name CONSTANT text := CASE WHEN {schema}.bare(sequence) COLLATE "C" ~ '^(0|-?[1-9][0-9]*)$' THEN {schema}.bare(sequence)
+                             ELSE {schema}.text_of(sequence, place || 'sequence') END;
+BEGIN
+  IF on_dead NOT IN ('continue', 'block') THEN
+    PERFORM {schema}.bad_input(place || 'on_dead must be continue or block');
+  ELSIF name IS NULL AND on_dead = 'block' THEN
+    PERFORM {schema}.bad_input(place || 'on_dead = block requires a sequence', 'pass sequence, or omit on_dead');
+  ELSIF name IS NULL THEN
+    RETURN head;
+  END IF;
+  PERFORM {schema}.check_label(name, place || 'sequence');
+  RETURN head::jsonb || jsonb_build_object(
+    'ordering', jsonb_build_object('sequence', name, 'blocks_when_dead', on_dead IS NOT DISTINCT FROM 'block'));
+END
+$$;
+
+-- Validate a JSON array of channels as domain/channels.py does, and add them to a head.
+CREATE OR REPLACE FUNCTION {schema}.with_channels(head text, channels json, place text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  names text[];
+BEGIN
+  IF channels IS NULL OR json_typeof(channels) = 'null' THEN
+    RETURN head;
+  ELSIF json_typeof(channels) <> 'array' THEN
+    PERFORM {schema}.bad_input(place || 'channels must be an array of names', 'for example ["project-42"]');
+  END IF;
+  names := ARRAY(SELECT DISTINCT {schema}.text_of(c, place || 'channels') COLLATE "C" FROM json_array_elements(channels) c
+                 ORDER BY 1);
+  PERFORM {schema}.check_slug(name, place || 'channels') FROM unnest(names) name;
+  IF cardinality(names) > 10 THEN
+    PERFORM {schema}.bad_input(place || 'there can be at most 10 channels');
+  END IF;
+  RETURN head::jsonb || jsonb_build_object('channels', nullif(array_to_string(names, ' '), ''));
+END
+$$;
+-- See submit.sql.
+GRANT EXECUTE ON FUNCTION {schema}.timing_of, {schema}.with_event_options, {schema}.with_sequence, {schema}.with_channels
+  TO PUBLIC;
