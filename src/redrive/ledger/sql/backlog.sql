@@ -128,7 +128,8 @@ CROSS JOIN LATERAL (SELECT d.delivery_id, d.handler, d.envelope_version, d.desti
                            d.event_seq
                     FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
 LEFT JOIN LATERAL (SELECT x.name, x.credential FROM {schema}.destination x
-                   WHERE d.event_seq IS NOT NULL AND x.destination_id = d.destination OFFSET 0) x ON true
+                   WHERE (d.handler = 'webhook' OR d.event_seq IS NOT NULL)
+                     AND x.destination_id = d.destination OFFSET 0) x ON true
 
 -- name: backlog_examples (sqlite)
 SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq),
@@ -142,7 +143,7 @@ SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM 
             WHEN s.hold <> 3 AND s.available_at > ?2 THEN d.first_queued_at
             WHEN s.leased_until <= ?2 THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
 FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
-LEFT JOIN destination x ON d.event_seq IS NOT NULL AND x.destination_id = d.destination
+LEFT JOIN destination x ON (d.handler = 'webhook' OR d.event_seq IS NOT NULL) AND x.destination_id = d.destination
 
 -- name: backlog_unusable_destinations
 -- The destinations that are disabled, or whose secrets all have an expiry, as backlog.UnusableDestination with the settings.

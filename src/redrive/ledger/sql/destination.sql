@@ -76,7 +76,8 @@ SELECT EXISTS (
 SELECT EXISTS (
   SELECT 1
   FROM (
-    SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.event_seq + 0 IS NOT NULL OFFSET 0
+    SELECT d.seq FROM {schema}.delivery d
+    WHERE d.destination = $1::text AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) OFFSET 0
   ) AS d CROSS JOIN LATERAL (
     SELECT 1 FROM {schema}.delivery_state s
     WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 IN (0, 3) OFFSET 0
@@ -87,7 +88,8 @@ SELECT EXISTS (
 -- Whether a destination has a waiting delivery that is not held. ?1 destination
 SELECT EXISTS (
   SELECT 1 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
-  WHERE d.destination = ?1 AND d.event_seq + 0 IS NOT NULL AND s.disposition = 0 AND s.hold IN (0, 3)
+  WHERE d.destination = ?1
+    AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) AND s.disposition = 0 AND s.hold IN (0, 3)
 )
 
 -- name: hold_destination (postgres)
@@ -100,7 +102,8 @@ WHERE seq = ANY (ARRAY (
   SELECT s.seq
   FROM (
     SELECT d.seq FROM {schema}.delivery d
-    WHERE (d.destination, d.seq) > ($1::text, $5::bigint) AND d.destination <= $1::text AND d.event_seq + 0 IS NOT NULL
+    WHERE (d.destination, d.seq) > ($1::text, $5::bigint) AND d.destination <= $1::text
+      AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL)
     ORDER BY d.destination, d.seq OFFSET 0
   ) AS d CROSS JOIN LATERAL (
     SELECT s.seq FROM {schema}.delivery_state s
@@ -117,7 +120,8 @@ RETURNING seq, generation, fence
 UPDATE delivery_state SET hold = ?3
 WHERE seq IN (
   SELECT d.seq FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
-  WHERE d.destination = ?1 AND d.seq > ?5 AND d.event_seq + 0 IS NOT NULL AND s.disposition = 0
+  WHERE d.destination = ?1 AND d.seq > ?5
+    AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) AND s.disposition = 0
     AND coalesce(nullif(s.hold, 3), 0) = ?4
   ORDER BY d.seq LIMIT ?2
 )
@@ -181,7 +185,8 @@ UPDATE {schema}.destination SET probe_at = $2::bigint, probe_seq = $3::bigint WH
 -- name: probe_pick (postgres)
 -- The oldest due delivery that is held for a disabled destination. $1 destination $2 now $3 lowest seq
 SELECT s.seq, s.generation, s.fence
-FROM (SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.event_seq + 0 IS NOT NULL AND d.seq >= $3::bigint
+FROM (SELECT d.seq FROM {schema}.delivery d
+      WHERE d.destination = $1::text AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) AND d.seq >= $3::bigint
       ORDER BY d.destination, d.seq OFFSET 0) d
 CROSS JOIN LATERAL (SELECT s.seq, s.generation, s.fence FROM {schema}.delivery_state s
                     WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = 1
@@ -192,7 +197,8 @@ LIMIT 1
 -- name: probe_pick (sqlite)
 SELECT s.seq, s.generation, s.fence
 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
-WHERE d.destination = ?1 AND d.event_seq + 0 IS NOT NULL AND s.disposition = 0 AND s.hold = 1 AND s.available_at <= ?2
+WHERE d.destination = ?1 AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL)
+  AND s.disposition = 0 AND s.hold = 1 AND s.available_at <= ?2
   AND s.deadline_at > ?2 AND s.blocked_at IS NULL AND d.seq >= ?3
 ORDER BY d.seq LIMIT 1
 
@@ -261,11 +267,12 @@ WHERE destination_id = $1::text
 SELECT count(CASE WHEN s.disposition = 0 THEN 1 END), count(CASE WHEN s.disposition = 1 THEN 1 END),
        (SELECT count(*) FROM {schema}.dead_letter x WHERE x.destination = $1::text AND x.state = 'open')
 FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
-WHERE s.disposition <= 1 AND d.seq = s.seq AND d.destination = $1::text AND d.event_seq + 0 IS NOT NULL
+WHERE s.disposition <= 1 AND d.seq = s.seq AND d.destination = $1::text
+  AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL)
 
 -- name: removal_pending
 -- A destination's unfinished deliveries. $1 destination $2 after seq $3 limit
 SELECT d.seq FROM {schema}.delivery d
-WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.event_seq + 0 IS NOT NULL
+WHERE d.destination = $1::text AND d.seq > $2::bigint AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL)
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
 ORDER BY d.seq LIMIT $3::bigint
