@@ -88,7 +88,7 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
     def add_destinations(tx, now):
         row = destinations.find(tx, model.destination_id)
         keys = [(to_text("dst", number.to_bytes(16)), f"tenant-{number}") for number in range(1, 10_000)]
-        tx.many(sql("destination_insert"), [(*key, *row[2:11]) for key in keys])
+        tx.many(sql("destination_insert"), [(*key, *row[2:9], 1, 1) for key in keys])  # last changed long ago
         tx.many(sql("subscription_insert"), [(destination_id, "order.*") for destination_id, _ in keys])
 
     rig.app.ledger.transact_sync(add_destinations)
@@ -97,8 +97,10 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
     with Redrive(url, environment="staging") as staging:
         counts = staging.adopt_ledger("development", reason="refresh").counts
         assert (counts["destinations"], counts["deliveries"], active_records(staging)) == (10_000, 100_000, 0)
-        monkeypatch.delattr(destinations, "has_waiting")  # workers must not search each destination every minute
+        searched = []
+        monkeypatch.setattr(destinations, "has_waiting", lambda tx, destination_id: searched.append(destination_id))
         staging.destinations.reconcile()
+        assert set(searched) <= {model.destination_id}  # workers must not search each destination every minute
 
 
 @pytest.mark.slow

@@ -38,7 +38,10 @@ def test_example_prints_a_working_link_and_cleans_up(tmp_path):
 
 def test_guide_mounts_the_portal_and_creates_and_revokes_a_link(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    mount, _, create_link, revoke = examples("webhooks/customers")[-5:-1]
+    mount, create_link, revoke = (
+        next(code for code in examples("webhooks/customers") if call in code)
+        for call in ("Starlette(", ".portal_link(", ".revoke_sessions(")
+    )
     with Redrive(secret_keys=["any text of 32 characters or more"]) as app:
         app.init()
         names = {"app": app, "acme": app.endpoints("acme")}

@@ -89,9 +89,9 @@ def concurrently(*calls):
         return list(pool.map(run, calls))
 
 
-def add_internal(saas, name="jobs", path="/jobs", **settings):
+def add_internal(saas, name="jobs", path="/jobs", reason=None, **settings):
     """Register an internal destination for ``jobs.**`` at the rig's receiver."""
     defaults = {"event_types": ("jobs.**",), "allow_http": True}
     return saas.app.destinations.add(
-        name, DestinationSettings(saas.hooks.url(path), **defaults | settings), internal=True
+        name, DestinationSettings(saas.hooks.url(path), **defaults | settings), internal=True, reason=reason
     )

@@ -116,10 +116,10 @@ def test_sign_in_that_is_under_way_does_not_survive_revocation(shop, database, m
     link, insert_token = create_link(shop.app, "acme", "bob"), tokens._insert_token
     link_used, may_commit = threading.Event(), threading.Event()
 
-    def insert_later(*arguments):
+    def insert_later(*arguments, **options):
         link_used.set()
         assert may_commit.wait(60)
-        return insert_token(*arguments)
+        return insert_token(*arguments, **options)
 
     monkeypatch.setattr(tokens, "_insert_token", insert_later)
     waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"

@@ -19,7 +19,10 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.worker_report import DestinationTally, WorkerReport
+from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -74,7 +77,7 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
     endpoint = saas.acme.create(saas.hooks.url("/acme"))
     saas.publish("jobs.early")  # before the type became a job type
     saas.work()
-    add_internal(saas)
+    add_internal(saas, reason="a job reached a customer")
     saas.publish("jobs.reset")
     saas.publish("unlisted", destination="jobs")
     order = saas.publish("order.paid")
@@ -84,6 +87,51 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
         assert {copy.event for copy in saas.app.plans.preview(selection).copies} == {order.event_id}
     saas.app.destinations.remove("jobs", reason="replaced")
     assert saas.app.plans.preview(backfill).event_types == ("jobs.early", "order.paid")
+
+
+def test_subscription_to_a_type_that_tenants_receive_needs_a_reason(saas):
+    endpoint = saas.acme.create(saas.hooks.url("/acme"))
+    saas.publish("order.paid")
+    saas.publish("jobs.old", destination=endpoint.id)
+    with pytest.raises(Conflict):
+        add_internal(saas, "audit", event_types=("order.*",))
+    jobs = add_internal(saas)
+    widened = replace(jobs.settings, event_types=("jobs.**", "order.paid"))
+    with pytest.raises(Conflict):
+        saas.app.destinations.update("jobs", widened)
+    assert recipients(saas, saas.publish("order.paid")) == {endpoint.id}
+
+    saas.app.destinations.update("jobs", widened, reason="it is a job")
+    saas.app.destinations.update("jobs", replace(widened, policy=ONCE))
+    assert recipients(saas, saas.publish("order.paid")) == {jobs.destination_id}
+
+
+@on_sqlite
+def test_command_warns_that_a_dropped_job_type_can_reach_endpoints(saas):
+    ok(
+        "destination",
+        "add",
+        "jobs",
+        "https://jobs.example/run",
+        "--internal",
+        "--event-type",
+        "jobs.**",
+        "--ledger",
+        saas.url,
+    )
+    result = ok("destination", "change", "jobs", "--event-type", "tasks.**", "--ledger", saas.url)
+    assert any("jobs.**" in line and "endpoints" in line for line in result.err.splitlines())
+
+
+@pytest.mark.parametrize(("failing_types", "is_open"), [(["jobs.a"], False), (["jobs.a", "jobs.b"], True)])
+def test_circuit_breaker_opens_only_if_several_job_types_fail(saas, failing_types, is_open):
+    jobs = add_internal(saas)
+    tally = DestinationTally(jobs.destination_id, 0, 50, None, None, failed_types=failing_types)
+    report = WorkerReport(destinations=[tally])
+    for _ in range(3):
+        opened = saas.app.ledger.transact_sync(lambda tx, now: store_report(tx, now, 1, report, BreakerRules()))
+        saas.clock.advance(2)
+    assert bool(opened) == is_open
 
 
 @on_sqlite

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
 
 from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
@@ -64,6 +64,7 @@ ANYTHING: Final = _Anything()
 """A wildcard that compares equal to any value."""
 
 
+@runtime_checkable
 class DjangoTask(Protocol):
     """A task of ``django.tasks``."""
 

@@ -23,7 +23,7 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.internal_settings import internal_settings, require_admin, set_default_limit
+from redrive.webhooks.internal_settings import internal_settings, refuse_takeover, require_admin, set_default_limit
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import DestinationRecord, read_records
@@ -116,7 +116,8 @@ class Destinations:
                 types that it subscribes to are no longer sent to tenants' destinations and endpoints.
 
         Raises:
-            Conflict: The tenant already has a destination with this name.
+            Conflict: The tenant already has a destination with this name, or an internal destination without a
+                ``reason`` subscribes to an event type that tenants have recently received.
             Forbidden: The destination is internal, and the actor is not an admin of all tenants.
             ForbiddenAddress: SSRF protection blocks the URL.
         """
@@ -137,6 +138,7 @@ class Destinations:
 
         def write(tx: Tx, now: int) -> Destination:
             if internal:
+                refuse_takeover(tx, settings.event_types, reason)
                 set_default_limit(tx, now, destination_id, actor)
             return load(
                 tx,
@@ -245,6 +247,8 @@ class Destinations:
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
             previous = _readable_settings(tx, row)
+            if row.is_internal and previous is not None:
+                refuse_takeover(tx, [text for text in settings.event_types if text not in previous.event_types], reason)
             # After the privilege check, because it reads the secrets.
             refuse_malformed_secrets(settings, previous, self._signing.schemes)
             updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)

@@ -29,7 +29,7 @@ class KeyCancellation:
     tenant: Annotated[str, _TENANT, field_doc("Tenant that owns the event or job.")]
     key: Annotated[Any, KEY_FORMAT, field_doc("The `event_id` of the event, or the `key` of the job.")]
     handler: Annotated[str | None, field_doc("Handler of the job. Omit it to cancel an event.")] = None
-    reason: Annotated[str, field_doc("Explanation for the audit log.")] = "cancelled by key"
+    reason: Annotated[str | None, field_doc("Explanation for the audit log.")] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,8 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
     deliveries = caller.app.ledger.read_sync(find_deliveries)
     cancelled = 0
     if unfinished := [delivery.id for delivery in deliveries if delivery.disposition <= Disposition.LEASED]:
-        report = caller.app.bulk.cancel(unfinished, reason=given.reason, actor=caller.actor)
+        reason = "cancelled by key" if given.reason is None else given.reason
+        report = caller.app.bulk.cancel(unfinished, reason=reason, actor=caller.actor)
         cancelled = report.count - report.running
     return KeyCancellationResult(cancelled, len(unfinished) - cancelled, len(deliveries) - len(unfinished))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -70,6 +70,8 @@ def add(
             name, settings, tenant=session.tenant, actor=session.actor, reason=reason, internal=internal
         )
     _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
+    if internal:
+        _warn_of_job_types(session, (), destination.settings.event_types)
     warn_of_token(session, url)
     warn_of_files(session, destination.settings)
     _print_secret_note(session, options)
@@ -110,8 +112,11 @@ def change(
         )
     _print_destination(session, updated, f"changed {updated.name}")
     subscribed = updated.settings.event_types
-    previous = current.settings.event_types or (() if current.is_internal else ("*",))
-    if subscribed and (dropped := [text for text in previous if text not in subscribed]):
+    if current.is_internal:
+        _warn_of_job_types(session, current.settings.event_types, subscribed)
+    elif subscribed and (
+        dropped := [text for text in current.settings.event_types or ("*",) if text not in subscribed]
+    ):
         session.out.warn(f"the subscriptions are now {', '.join(subscribed)}, and no longer list {', '.join(dropped)}")
     if updated.settings.url != current.settings.url:
         warn_of_token(session, updated.settings.url)
@@ -171,6 +176,17 @@ def list_(
         rows.append([*row, destination.tenant or "-"] if all_tenants else row)
     session.out.table(headers, rows)
     return 0
+
+
+def _warn_of_job_types(session: CliSession, previous: Sequence[str], subscribed: Sequence[str]) -> None:
+    """Explain what a change to an internal destination's subscriptions means for tenants."""
+    if added := [text for text in subscribed if text not in previous]:
+        session.out.note(f"events of type {', '.join(added)} are jobs, which tenants' endpoints do not get")
+    if dropped := [text for text in previous if text not in subscribed]:
+        session.out.warn(
+            f"without this subscription, events of type {', '.join(dropped)} that name no destination go to the "
+            "tenants' endpoints that subscribe to them"
+        )
 
 
 def _describe_events(destination: Destination, everything: str) -> str:
@@ -353,11 +369,8 @@ def remove(
     destination = destinations.get(name)
     affected = destinations.preview_removal(destination.destination_id, actor=session.actor)
     owner = "all tenants" if destination.is_internal else f"tenant {destination.tenant}"
-    if destination.is_internal and not destination.removed and destination.settings.event_types:
-        job_types = ", ".join(destination.settings.event_types)
-        output.warn(
-            f"after the removal, events of type {job_types} go to the tenants' endpoints that subscribe to them"
-        )
+    if destination.is_internal and not destination.removed:
+        _warn_of_job_types(session, destination.settings.event_types, ())
     if output.is_table:
         output.line(
             f"removing {destination.name} of {owner} cancels {affected.waiting:,} waiting and "

@@ -109,13 +109,13 @@ def _would_open(tx: Tx, now: int, destination: str, results: _Results, rules: Br
     """Return whether the recent ``results`` would open a destination's closed circuit breaker.
 
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
-    held, and it is probed later.
+    held, and it is probed later. Nor does one job type open an internal destination's, which would stop the others.
     """
     window, evidence = results
     if evidence.is_excused(now) or evaluate_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
     row = destinations.find(tx, destination)
-    return row is None or bool(row.enabled)
+    return row is None or (bool(row.enabled) and not (row.is_internal and len(evidence.failing) == 1))
 
 
 def _update_breaker(

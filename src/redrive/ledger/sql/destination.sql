@@ -276,3 +276,12 @@ SELECT d.seq FROM {schema}.delivery d
 WHERE d.destination = $1::text AND d.seq > $2::bigint AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL)
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
 ORDER BY d.seq LIMIT $3::bigint
+
+-- name: destination_recent_types
+-- The types of the unaddressed events that tenants' destinations got, among the newest deliveries. $1 deliveries to read
+SELECT DISTINCT event_type
+FROM (SELECT (SELECT e.event_type FROM {schema}.event e
+              WHERE e.event_seq = d.event_seq AND e.destination IS NULL) AS event_type
+      FROM (SELECT handler, event_seq FROM {schema}.delivery ORDER BY seq DESC LIMIT $1::bigint) AS d
+      WHERE d.handler = 'webhook') AS recent
+WHERE event_type IS NOT NULL
