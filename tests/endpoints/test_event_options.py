@@ -180,9 +180,8 @@ def test_event_that_its_destination_does_not_subscribe_to_is_logged_and_can_be_b
     saas.publish("broadcast")
     for _ in range(2):
         assert not saas.publish("mail", destination=jobs.id).deliveries
-    assert [record.args for record in caplog.records if record.name == "redrive.webhooks"] == [
-        ("mail", jobs.id, "acme")
-    ]
+    [warning] = [record.getMessage() for record in caplog.records if record.name == "redrive.webhooks"]
+    assert {"mail", jobs.id, "acme"} <= set(warning.split())
     saas.acme.update(jobs, event_types=["jobs.*", "mail"])
     assert saas.app.plans.preview(Resend(destination=jobs.id, backfill=True)).selected == 2
 

@@ -9,18 +9,12 @@ SELECT json_group_array(json_array(o, gate, kind, weight, interval_ns, burst, ta
                                       WHERE s.seq = probe_seq AND s.fence = probe_fence AND s.disposition = 1
                                         AND breaker = 2), 0))))
 FROM (
-  SELECT w.o, g.*
-  FROM (
-    SELECT c.key AS o, v.value AS kind,
-           CASE v.value WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
-             ELSE (SELECT x.credential FROM destination x
-                   WHERE x.destination_id = d.destination AND d.handler = 'webhook') END AS name
-    FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each('[0,1,2,3,4]') v
-    UNION ALL
-    SELECT c.key, 1, j.pool
-    FROM json_each(?1) c CROSS JOIN job_options j ON j.seq = c.value CROSS JOIN delivery d ON d.seq = j.seq
-    WHERE j.pool GLOB 'django.*' AND j.pool <> d.handler
-  ) w CROSS JOIN gate g ON g.kind = w.kind AND g.name = w.name
+  SELECT c.key AS o, g.*
+  FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each('[0,1,2,3,4,1]') v
+  CROSS JOIN gate g ON g.kind = v.value AND g.name = CASE v.key
+    WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
+    WHEN 4 THEN (SELECT x.credential FROM destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook')
+    ELSE (SELECT j.pool FROM job_options j WHERE j.seq = d.seq AND j.pool GLOB 'django.*' AND j.pool <> d.handler) END
 )
 
 -- name: gate_spend (sqlite)
