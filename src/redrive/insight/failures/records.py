@@ -114,7 +114,7 @@ class FailureGroup(Record):
     example: str
     """The ID of the newest delivery. In a stuck group, a hanging or overdue delivery."""
     in_doubt: bool = False
-    """Whether the newest job is a dead letter that may have taken effect, so that a recovery must allow for that."""
+    """Whether every dead letter is a job that may have taken effect, and that only ``--allow-in-doubt`` selects."""
     partial: bool = False
     """Whether other deliveries succeeded while these failed."""
     succeeded_at: int | None = None

@@ -35,7 +35,7 @@ from redrive.insight.failures.records import (
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures, stuck_tenants
 from redrive.ledger.stats.backlog import unusable_destinations
-from redrive.ledger.stats.failures import FailureCount, FailureExample
+from redrive.ledger.stats.failures import FailureCount
 from redrive.ledger.stats.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.tx import Tx
 
@@ -62,7 +62,6 @@ _UNSENT: Final = frozenset(
     }
 )
 """The failures of requests that no receiver has seen, and which therefore cannot depend on the event type."""
-_NO_EXAMPLE: Final = FailureExample("", None, False)
 _URGENCY: Final = {state: 0 if state.is_active else rank for rank, state in enumerate(FailureState)}
 _STUCK_TEXT: Final = {
     StuckReason.PAUSED: "is paused with no end time",
@@ -274,7 +273,7 @@ def _describe(
         is_webhook = kind is FailureKind.DESTINATION
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
-        example, message, is_in_doubt = examples.get(group.own.seq, _NO_EXAMPLE)
+        example, message = examples.get(group.own.seq, ("", None))
         event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
         cause = f"raised {error}" if error else describe_failure(category, status)
@@ -310,7 +309,7 @@ def _describe(
             trend=trend_of(series),
             series=series,
             example=example,
-            in_doubt=is_in_doubt and not is_webhook,
+            in_doubt=not is_webhook and 0 < backlog.dead == sum(count.in_doubt for count in backlog.counts),
             partial=group.partial,
             succeeded_at=group.succeeded_at,
             tested_at=group.tested_at,
@@ -337,7 +336,7 @@ def _describe(
             tenant_count=1,
             top_tenants=(AffectedTenant(stuck.tenant, stuck.due.count),),
             handler_count=stuck.handlers,
-            example=examples.get(stuck.seq, _NO_EXAMPLE).delivery,
+            example=examples.get(stuck.seq, ("", None))[0],
             filters={"tenant": stuck.tenant},
         )
 

@@ -97,7 +97,7 @@ CROSS JOIN json_each((
 
 -- name: failures_count (postgres)
 -- Count the given deliveries that are waiting after a failure or are open dead letters, as failures.FailureCount.
--- Flag 128 marks a snooze. A running attempt (disposition 1) is included in s.attempt, but has not failed.
+-- Flag 128 marks a snooze, and 256 a final failure. s.attempt includes a running attempt (disposition 1).
 -- $1 JSON array of seqs $2 now $3 width of a time bucket $4 failures from which a delivery counts as repeated
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
@@ -110,6 +110,8 @@ WITH failed AS MATERIALIZED (
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
+         s.disposition = 4 AND s.ambiguous = 1
+           AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
@@ -145,7 +147,7 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked)::bigint, task, event_type
+       sum(blocked)::bigint, task, event_type, count(*) FILTER (WHERE is_in_doubt)
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
@@ -161,6 +163,8 @@ WITH failed AS MATERIALIZED (
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
+         s.disposition = 4 AND s.ambiguous = 1
+           AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
@@ -192,24 +196,19 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked), task, event_type
+       sum(blocked), task, event_type, count(*) FILTER (WHERE is_in_doubt)
 FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
 -- name: failures_examples (postgres)
--- The seq of each delivery, and a failures.FailureExample. Flag 256 marks a final failure. $1 JSON array of seqs
-SELECT d.seq, d.delivery_id, a.message,
-       s.disposition = 4 AND s.ambiguous = 1 AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown')
+-- The ID and last exception message of each delivery. $1 JSON array of seqs
+SELECT d.seq, d.delivery_id, (SELECT a.message FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.seq = j.seq::bigint OFFSET 0) d
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = d.seq OFFSET 0) s
-LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1) a ON true
 
 -- name: failures_examples (sqlite)
-SELECT d.seq, d.delivery_id, a.message,
-       s.disposition = 4 AND s.ambiguous = 1 AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown')
-FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
-LEFT JOIN attempt a ON a.seq = d.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = d.seq)
+SELECT d.seq, d.delivery_id, (SELECT a.message FROM attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
+FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
 
 -- name: failures_destination_names (postgres)
 -- The tenant and name of each registered destination. $1 JSON array of destination IDs

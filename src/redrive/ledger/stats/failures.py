@@ -65,15 +65,8 @@ class FailureCount(NamedTuple):
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
     event_type: str | None = None
-
-
-class FailureExample(NamedTuple):
-    """A failed delivery's ID, and its last stored exception message."""
-
-    delivery: str
-    message: str | None
-    is_in_doubt: bool
-    """Whether it is a dead letter that may have taken effect, and whose policy did not retry its last failure."""
+    in_doubt: int = 0
+    """Number of those in ``dead`` that may have taken effect, and whose policy did not retry their last failure."""
 
 
 class Success(NamedTuple):
@@ -126,15 +119,15 @@ def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
     rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
     return [
-        FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task, event_type))
-        for *row, blocked, task, event_type in rows
+        FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task, event_type, in_doubt))
+        for *row, blocked, task, event_type, in_doubt in rows
     ]
 
 
-def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, FailureExample]:
-    """Describe failed deliveries, by seq."""
+def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:
+    """Map seqs to the delivery's ID and its last stored exception message."""
     rows = tx.rows(sql("failures_examples"), (json.dumps(list(seqs)),)) if seqs else []
-    return {seq: FailureExample(to_text("dlv", bytes(raw_id)), text, bool(doubt)) for seq, raw_id, text, doubt in rows}
+    return {seq: (to_text("dlv", bytes(raw_id)), message) for seq, raw_id, message in rows}
 
 
 def destination_names(tx: Tx, destinations: Collection[str]) -> dict[str, tuple[str, str]]:
