@@ -115,7 +115,9 @@ def _would_open(tx: Tx, now: int, destination: str, results: _Results, rules: Br
     if evidence.is_excused(now) or evaluate_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
     row = destinations.find(tx, destination)
-    return row is None or (bool(row.enabled) and not (row.is_internal and len(evidence.failing) == 1))
+    if row is not None and row.is_internal and len(evidence.failing) == 1:
+        return False
+    return row is None or bool(row.enabled)
 
 
 def _update_breaker(
