@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 import textwrap
 from collections import Counter
@@ -13,8 +14,15 @@ from benchmarks.results import Result, load
 
 PAGES = ("docs/reference/benchmarks.md", "docs/operate/sizing.md", "README.md")
 SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!-- end -->)", re.DOTALL)
-HEADLINE_ROWS = ("https_burst", "https_cpu", "drain_graphile", "sequence")
-"""The production traffic rows that the README repeats."""
+JOB_ROWS = ("jobs_dramatiq", "jobs_celery", "jobs_pgqueuer", "jobs_procrastinate")
+HEADLINES = (
+    JOB_ROWS,
+    ("jobs_prefetch", *JOB_ROWS),
+    ("drain_graphile", "drain_pgqueuer"),
+    ("sequence", "sequence_graphile"),
+    ("https_burst",),
+)
+"""The rates that the README repeats. Each compares its first row with the fastest peer in any of its rows."""
 DISK_ROWS = ("job_bytes", "leftover", "webhook_bytes")
 """The production traffic rows that appear only on the sizing page."""
 
@@ -42,11 +50,17 @@ def result_table(results: Sequence[Result]) -> str:
     return f"{table(row[:columns] for row in (header, *rows))}\n\n{notes}"
 
 
+def headline(rates: Sequence[Result]) -> Result:
+    """Return the first result, compared with the fastest of the results' peers."""
+    fastest = max(rates, key=lambda result: result.baseline or 0)
+    return dataclasses.replace(rates[0], baseline=fastest.baseline, baseline_title=fastest.baseline_title)
+
+
 def production_sections(results: dict[str, Result]) -> dict[str, str]:
     """Return the sections for which the production traffic scenario has results."""
     sections = {"saas": result_table([result for name, result in results.items() if name not in DISK_ROWS])}
-    if results.keys() >= set(HEADLINE_ROWS):
-        sections["headlines"] = result_table([results[name] for name in HEADLINE_ROWS])
+    if all(results.keys() >= set(names) for names in HEADLINES):
+        sections["headlines"] = result_table([headline([results[name] for name in names]) for names in HEADLINES])
     if results.keys() >= set(sizing.SOURCE_ROWS):
         sources = [results[name] for name in sizing.SOURCE_ROWS]
         costs = {workload: figures for result in sources for workload, figures in result.figures.items()}

@@ -12,8 +12,14 @@ RESPONSE_S = 0.2
 KEEP_ALIVE_S = 60
 """How long the receiver keeps an idle connection."""
 BATCH = 1000
+SHORTEST_JOB_S, LONGEST_JOB_S = 0.005, 0.05
 
 # The peers get the concurrency that redrive has by default.
 ASYNC_SLOTS = 100
 SYNC_SLOTS = 16
 WEBHOOK_SLOTS = 2000
+
+
+def job_duration_s(number: int) -> float:
+    """Return how long a job waits, as if for a query or a request. Durations are uniform, in a scattered order."""
+    return SHORTEST_JOB_S + (LONGEST_JOB_S - SHORTEST_JOB_S) * (number * 7919 % 1009) / 1008

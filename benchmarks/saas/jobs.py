@@ -9,20 +9,64 @@ from typing import Any
 
 from tests.support.services.pgbouncer import PgBouncer
 
+from benchmarks.saas.conditions import SYNC_SLOTS, job_duration_s
+from benchmarks.saas.processes import Workers
 from benchmarks.saas.queues import PostgresQueue, Queue, RedriveQueue
 from benchmarks.saas.rig import Rig, arrivals, batches
 from benchmarks.scenario import Figures, RunFailed
+from benchmarks.support.measure import Meter
 
 PICKUPS = 25
 WARM_UP_PICKUPS = 5
 OVERLAP_S = 0.03
 POOLED_RATE = 10
+BACKLOG, WARM_UP_JOBS, MEASURED_JOBS = 10_000, 500, 3_000
+
+
+def short_jobs(rig: Rig, system: type[Queue], *, has_limit: bool = True) -> Figures:
+    """Run jobs of 5 to 50 ms from a backlog, ``SYNC_SLOTS`` at a time, and measure them after a warm-up.
+
+    ``occupancy`` is the share of the slots' time that the jobs use.
+    """
+    backlog, first = rig.context.scaled(BACKLOG), rig.context.scaled(WARM_UP_JOBS)
+    last = first + rig.context.scaled(MEASURED_JOBS)
+    with system.open(rig) as queue:
+        queue.concurrency, queue.jobs_wait = SYNC_SLOTS, True
+        if has_limit:
+            queue.set_limit()
+        queue.fill(range(backlog))
+        with queue.workers(jobs=backlog) as workers:
+            costs = _measure_starts(queue, workers, first, last)
+            starts = sorted((start, number) for number, start in enumerate(workers.job_starts) if start)
+    elapsed_s = starts[last][0] - starts[first][0]
+    work_s = sum(job_duration_s(number) for _, number in starts[first:last])
+    if work_s > 1.02 * SYNC_SLOTS * elapsed_s and rig.context.scale >= 1:
+        raise RunFailed(f"more than {SYNC_SLOTS} jobs ran at a time")
+    return {**costs, "rate": (last - first) / elapsed_s, "occupancy": work_s / elapsed_s / SYNC_SLOTS}
+
+
+def _measure_starts(queue: Queue, workers: Workers, first: int, last: int) -> Figures:
+    """Wait until more than ``last`` jobs have started. Return PostgreSQL's costs per job after the ``first``."""
+
+    def wait_for_starts(count: int) -> int:
+        workers.wait_for(f"{count:,} jobs", lambda: workers.started() > count, poll_s=0.25)
+        return workers.started()
+
+    if not isinstance(queue, PostgresQueue):
+        wait_for_starts(last)
+        return {}
+    with Meter(queue.local_url, workers.pids, settle=False) as meter:
+        started = wait_for_starts(first)
+        meter.start()
+        count = wait_for_starts(max(last, started)) - started
+        return meter.stop().per_item(count)
 
 
 def drain(rig: Rig, system: type[Queue], count: int, **options: Any) -> Figures:
-    """Start one worker on a backlog, and measure from the first job's start to the last one's."""
+    """Start one worker on a backlog of no-op jobs, and measure from the first job's start to the last one's."""
     numbers = range(rig.context.scaled(count))
     with system.open(rig) as queue:
+        queue.set_limit()
         queue.fill(numbers, **options)
         with queue.workers(jobs=len(numbers)) as workers:
             starts = queue.wait_for_jobs(workers, numbers)

@@ -40,6 +40,9 @@ class Workers:
     def pids(self) -> list[int]:
         return [process.pid for process in self.processes]
 
+    def started(self) -> int:
+        return sum(map(bool, self.job_starts))
+
     def cpu_s(self) -> float:
         return sum(map(exact_cpu_s, self.pids))
 
@@ -47,7 +50,7 @@ class Workers:
         statuses = (Path(f"/proc/{pid}/status").read_text() for pid in self.pids)
         return sum(int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) for status in statuses) * 1024 / 1e6
 
-    def wait_for(self, description: str, condition: Callable[[], object]) -> None:
+    def wait_for(self, description: str, condition: Callable[[], object], poll_s: float = POLL_S) -> None:
         """Poll ``condition``. Raises ``RunFailed`` if a worker exits or time runs out."""
         deadline = time.monotonic() + TIMEOUT_S
         while not condition():
@@ -55,7 +58,7 @@ class Workers:
             if time.monotonic() > deadline or set(statuses) != {None}:
                 log = self.log_file.read_text()[-2000:]
                 raise RunFailed(f"gave up waiting for {description}; worker exit statuses {statuses}, log:\n{log}")
-            time.sleep(POLL_S)
+            time.sleep(poll_s)
 
     def wait_for_jobs(self, numbers: range) -> list[float]:
         """Wait until each job's handler has started, and return the start times."""

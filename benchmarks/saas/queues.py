@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import psycopg
+from tests.support.services.brokers import RabbitServer
 
 from benchmarks.saas.application import application
 from benchmarks.saas.conditions import ASYNC_SLOTS, LOOKUP_S, SYNC_SLOTS
@@ -22,6 +23,7 @@ from benchmarks.saas.rig import Rig, batches
 from benchmarks.saas.workers import WorkerOptions
 from benchmarks.support.redis_server import VolatileRedis
 from redrive import UNIQUE, JobSpec, Redrive
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import JOBS
 
 WORKERS = "benchmarks.saas.workers"
@@ -34,6 +36,7 @@ class Queue(ABC):
 
     concurrency = ASYNC_SLOTS
     sends_webhooks = False
+    jobs_wait = False
 
     def __init__(self, rig: Rig, stack: ExitStack, handlers: int) -> None:
         self.rig, self.stack, self.handlers = rig, stack, handlers
@@ -63,6 +66,9 @@ class Queue(ABC):
         for batch in batches(numbers):
             self.enqueue(batch, **options)
 
+    def set_limit(self) -> None:  # noqa: B027
+        """Limit the rate of a tenant without work, if the queue has tenants."""
+
     def handler(self, number: int) -> str:
         return f"job_{number % self.handlers}"
 
@@ -73,6 +79,7 @@ class Queue(ABC):
             handlers=self.handlers,
             receiver_port=self.receiver_port,
             lookup_s=LOOKUP_S,
+            jobs_wait=self.jobs_wait,
         )
         variables = {"SSL_CERT_FILE": str(self.rig.receiver.ca_file)} if self.sends_webhooks else {}
         return run_workers(self.worker_command(), options, processes=processes, jobs=jobs, **variables)
@@ -139,6 +146,9 @@ class RedriveQueue(PostgresQueue):
     def worker_command(self) -> Sequence[str]:
         return sys.executable, "-m", "redrive", "worker", "--app", f"{WORKERS}.redrive_app:{self.app_name}"
 
+    def set_limit(self) -> None:
+        self.app.limits.set(Gate(GateKind.TENANT, "idle"), rate="100/s")
+
     def spec(self, number: int, **options: Any) -> JobSpec:
         options = {"key": UNIQUE, "tenant": self.rig.scattered_tenant(number), "policy": JOBS, **options}
         return JobSpec(self.handler(number), {"n": number}, **options)
@@ -149,6 +159,11 @@ class RedriveQueue(PostgresQueue):
 
 class RedriveSyncQueue(RedriveQueue):
     app_name = "sync_app"
+
+
+class RedrivePrefetchQueue(RedriveSyncQueue):
+    def worker_command(self) -> Sequence[str]:
+        return *super().worker_command(), "--prefetch"
 
 
 class ProcrastinateQueue(PostgresQueue):
@@ -237,14 +252,21 @@ class GraphileQueue(PostgresQueue):
         self.add_jobs(self.admin, [{"identifier": self.handler(n), "payload": {"n": n}, **options} for n in numbers])
 
 
+class SerialGraphileQueue(GraphileQueue):
+    """For jobs in one named queue. Has no local queue and polls every millisecond, because it waits for a poll."""
+
+    concurrency = 1
+
+
 class CeleryQueue(Queue):
     concurrency = SYNC_SLOTS
+    options = ("--without-mingle", "--without-gossip")
 
     def create(self) -> str:
         return self.stack.enter_context(VolatileRedis()).url
 
     def worker_command(self) -> Sequence[str]:
-        return sys.executable, "-m", "celery", "--app", f"{WORKERS}.celery_app", "worker", "--without-mingle"
+        return sys.executable, "-m", "celery", "--app", f"{WORKERS}.celery_app", "worker", *self.options
 
     def enqueue(self, numbers: range, **options: Any) -> None:
         from celery import Celery
@@ -252,3 +274,32 @@ class CeleryQueue(Queue):
         with Celery(broker=self.local_url) as app:
             for number in numbers:
                 app.send_task(self.handler(number), (number,), **options)
+
+
+class CeleryRabbitQueue(CeleryQueue):
+    """Celery on its default broker. On Redis, its one consumer makes three serial round trips for each task."""
+
+    def create(self) -> str:
+        return self.stack.enter_context(RabbitServer()).url
+
+
+class DramatiqQueue(Queue):
+    concurrency = SYNC_SLOTS
+    threads = 8
+    """Per process, which is its default."""
+
+    def create(self) -> str:
+        return self.stack.enter_context(VolatileRedis()).url
+
+    def worker_command(self) -> Sequence[str]:
+        processes = self.concurrency // self.threads
+        options = f"--processes {processes} --threads {self.threads}".split()
+        return sys.executable, "-m", "dramatiq", f"{WORKERS}.dramatiq_app", *options
+
+    def enqueue(self, numbers: range, **options: Any) -> None:
+        from dramatiq import Message
+        from dramatiq.brokers.redis import RedisBroker
+
+        broker = RedisBroker(url=self.local_url)
+        for number in numbers:
+            broker.enqueue(Message("default", self.handler(number), (number,), {}, options))

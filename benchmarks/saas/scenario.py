@@ -6,19 +6,35 @@ from functools import partial
 
 from benchmarks.saas import costs, idle, jobs, producers, webhooks
 from benchmarks.saas.queues import (
+    CeleryRabbitQueue,
+    DramatiqQueue,
     GraphileQueue,
     PgQueuerQueue,
     PollingProcrastinateQueue,
+    ProcrastinateQueue,
+    RedrivePrefetchQueue,
     RedriveQueue,
     RedriveSyncQueue,
+    SerialGraphileQueue,
     SerialProcrastinateQueue,
 )
 from benchmarks.saas.rig import Rig
 from benchmarks.saas.senders import GraphileSender, RedriveSender
 from benchmarks.scenario import Row, Scenario
 
+JOB_PEERS = {
+    "dramatiq": ("Dramatiq", DramatiqQueue),
+    "celery": ("Celery on RabbitMQ", CeleryRabbitQueue),
+    "pgqueuer": ("PgQueuer", PgQueuerQueue),
+    "procrastinate": ("Procrastinate", ProcrastinateQueue),
+}
+
 WORKLOADS = {
     "network": producers.network,
+    "jobs": partial(jobs.short_jobs, system=RedriveSyncQueue),
+    "jobs_prefetch": partial(jobs.short_jobs, system=RedrivePrefetchQueue),
+    "jobs_without_limit": partial(jobs.short_jobs, system=RedriveSyncQueue, has_limit=False),
+    **{f"jobs_{peer}": partial(jobs.short_jobs, system=system) for peer, (_, system) in JOB_PEERS.items()},
     "https_burst": partial(webhooks.burst, sender=RedriveSender),
     "https_burst_graphile": partial(webhooks.burst, sender=GraphileSender),
     "https_steady": partial(webhooks.steady, sender=RedriveSender),
@@ -29,11 +45,14 @@ WORKLOADS = {
     "unblocked": partial(webhooks.beside_blocked, cause=None),
     "drain": partial(jobs.drain, system=RedriveQueue, count=10_000),
     "drain_sync": partial(jobs.drain, system=RedriveSyncQueue, count=10_000),
+    "drain_prefetch": partial(jobs.drain, system=RedrivePrefetchQueue, count=10_000),
+    "drain_dramatiq": partial(jobs.drain, system=DramatiqQueue, count=10_000),
     "drain_graphile": partial(jobs.drain, system=GraphileQueue, count=10_000),
     "drain_pgqueuer": partial(jobs.drain, system=PgQueuerQueue, count=10_000),
     "sequence": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", sequence="account"),
     "lock": partial(jobs.drain, system=RedriveQueue, count=150, tenant="acme", lock="account"),
     "lock_procrastinate": partial(jobs.drain, system=SerialProcrastinateQueue, count=150, lock="account"),
+    "lock_graphile": partial(jobs.drain, system=SerialGraphileQueue, count=150, queue_name="account"),
     "overlap": partial(jobs.overlapping_pickup, system=RedriveQueue),
     "overlap_procrastinate": partial(jobs.overlapping_pickup, system=PollingProcrastinateQueue),
     "pooler_listen": partial(jobs.pooled_pickup, listen=True),
@@ -51,6 +70,7 @@ WORKLOADS = {
 }
 
 COUNT, MILLISECONDS, MICROSECONDS, BYTES = "{:,.0f}", "{:,.1f} ms", "{:,.0f} µs", "{:,.0f} bytes"
+PERCENT = "{:.0%}"
 BLOCKED_TENANTS = {
     "throttled": "tenants that responded with 429",
     "paused": "paused tenants",
@@ -61,6 +81,15 @@ ASYNC_PEERS = {"pgqueuer": "PgQueuer", "graphile": "graphile-worker"}
 # fmt: off
 ROWS = (
     Row("network", "Measured round trip to the database", "network", "p50_ms", MILLISECONDS, at_most=2.5),
+    *(Row(f"jobs_{peer}", "Jobs of 5 to 50 ms, 16 at a time", "jobs", baseline=f"jobs_{peer}", baseline_title=title)
+      for peer, (title, _) in JOB_PEERS.items()),
+    Row("jobs_prefetch", "Jobs of 5 to 50 ms, 16 at a time, with `prefetch` (not a default)", "jobs_prefetch",
+        baseline="jobs_dramatiq", baseline_title="Dramatiq"),
+    Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.85),
+    Row("occupancy_prefetch", "The same, with `prefetch`", "jobs_prefetch", "occupancy", PERCENT,
+        at_least=0.88, target=0.97),
+    Row("limit_pages", "Page reads per job with a limit on an idle tenant", "jobs", "page_reads", COUNT,
+        baseline="jobs_without_limit", baseline_title="No limit", at_most=1.5, target=1.1),
     Row("https_burst", "First HTTPS webhook to each of 2,000 endpoints", "https_burst",
         baseline="https_burst_graphile", baseline_title="graphile-worker", at_least=0.8, target=1.5),
     Row("https_memory", "Peak worker memory in that burst", "https_burst", "memory_mb", "{:,.0f} MB",
@@ -72,13 +101,18 @@ ROWS = (
     *(Row(f"beside_{cause}", f"Page reads per healthy webhook beside 300 {tenants}", cause, "page_reads", COUNT,
           baseline="unblocked", baseline_title="No blocked tenants", at_most=1.5, target=1.1)
       for cause, tenants in BLOCKED_TENANTS.items()),
-    Row("drain_sync", "Backlog of no-op sync jobs over 10,000 tenants, 16 at a time", "drain_sync"),
-    *(Row(f"drain_{peer}", "Backlog of no-op async jobs over 10,000 tenants, 100 at a time", "drain",
+    Row("drain_sync", "No-op sync jobs, 16 at a time", "drain_sync",
+        baseline="drain_dramatiq", baseline_title="Dramatiq"),
+    Row("drain_prefetch", "The same, with `prefetch`", "drain_prefetch",
+        baseline="drain_dramatiq", baseline_title="Dramatiq"),
+    *(Row(f"drain_{peer}", "No-op async jobs, 100 at a time", "drain",
           baseline=f"drain_{peer}", baseline_title=title)
       for peer, title in ASYNC_PEERS.items()),
     *(Row(option, f"Jobs that share one {option}", option,
           baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3)
       for option in ("sequence", "lock")),
+    Row("sequence_graphile", "Jobs that share one sequence", "sequence",
+        baseline="lock_graphile", baseline_title="graphile-worker"),
     Row("pickup_overlap", "Median pickup after overlapping transactions", "overlap", "p50_ms", MILLISECONDS,
         baseline="overlap_procrastinate", baseline_title="Procrastinate", at_most=1.5, target=0.9),
     Row("pickup_pooler", "Median pickup behind pgbouncer, with a direct connection for LISTEN", "pooler_listen",

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from benchmarks.saas.conditions import job_duration_s
 from benchmarks.support.worker_command import start_times
 
 OPTIONS_VARIABLE = "BENCH_WORKER"
@@ -26,15 +28,24 @@ class WorkerOptions:
     receiver_port: int
     """0 if the worker sends no webhooks."""
     lookup_s: float
+    jobs_wait: bool
+    """Whether jobs take ``job_duration_s``. Otherwise they do nothing."""
 
 
-def load_options() -> tuple[WorkerOptions, Callable[[int], None]]:
-    """Report this process as ready. Return its options, and a function that records the start of job ``n``."""
-    starts = start_times(Path.cwd())
+def load_options() -> tuple[WorkerOptions, Callable[[int], None], Callable[[int], Awaitable[None]]]:
+    """Report this process as ready. Return its options, and a sync and an async function that run job ``n``."""
+    options, starts = WorkerOptions(**json.loads(os.environ[OPTIONS_VARIABLE])), start_times(Path.cwd())
 
-    def record_start(n: int) -> None:
+    def sync_job(n: int) -> None:
         starts[n] = time.monotonic()
+        if options.jobs_wait:
+            time.sleep(job_duration_s(n))
+
+    async def async_job(n: int) -> None:
+        starts[n] = time.monotonic()
+        if options.jobs_wait:
+            await asyncio.sleep(job_duration_s(n))
 
     with Path(READY_FILE).open("a") as file:
         file.write(".")
-    return WorkerOptions(**json.loads(os.environ[OPTIONS_VARIABLE])), record_start
+    return options, sync_job, async_job

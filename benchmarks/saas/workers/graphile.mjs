@@ -57,14 +57,17 @@ if (migrationUrl) {
   await runMigrations({ connectionString: migrationUrl, logger });
 } else {
   const options = JSON.parse(process.env.BENCH_WORKER);
+  const batching = {
+    localQueue: { size: Math.max(1000, options.concurrency + 1) },
+    completeJobBatchDelay: 0,
+    failJobBatchDelay: 0,
+  };
   const worker = {
     logger,
     connectionString: options.url,
     concurrentJobs: options.concurrency,
     maxPoolSize: 25,
-    localQueue: { size: Math.max(1000, options.concurrency + 1) },
-    completeJobBatchDelay: 0,
-    failJobBatchDelay: 0,
+    ...(options.concurrency > 1 ? batching : { pollInterval: 1 }), // a named queue's next job waits for a poll
   };
   const taskList = options.receiver_port ? { webhook: webhookTask(options.lookup_s * 1000) } : { job_0: jobTask() };
   await run({ preset: { worker }, taskList });

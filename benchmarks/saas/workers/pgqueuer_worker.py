@@ -8,11 +8,11 @@ from pgqueuer.models import Job
 
 from benchmarks.saas.workers import load_options
 
-options, record_start = load_options()
+options, _, async_job = load_options()
 
 
 async def run_job(job: Job) -> None:
-    record_start(int(job.payload or b""))
+    await async_job(int(job.payload or b""))
 
 
 async def main() -> None:

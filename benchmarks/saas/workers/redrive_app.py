@@ -11,7 +11,7 @@ from benchmarks.saas.application import application
 from benchmarks.saas.conditions import DOMAIN
 from benchmarks.saas.workers import load_options
 
-options, record_start = load_options()
+options, sync_job, async_job = load_options()
 system_lookup = socket.getaddrinfo
 
 
@@ -22,12 +22,8 @@ def stub_lookup(host: str | bytes | None, *args: Any, **kwargs: Any) -> Any:
     return system_lookup(b"127.0.0.1", *args, **kwargs)
 
 
-async def job(n: int) -> None:
-    record_start(n)
-
-
 socket.getaddrinfo = stub_lookup
 app, sync_app = application(options.url, options.receiver_port), application(options.url)
 for number in range(options.handlers):
-    app.task(name=f"job_{number}")(job)
-    sync_app.task(name=f"job_{number}")(record_start)
+    app.task(name=f"job_{number}")(async_job)
+    sync_app.task(name=f"job_{number}")(sync_job)
