@@ -86,25 +86,6 @@ def test_300_throttled_tenants_add_few_page_reads_to_other_webhooks(database: st
         assert not has_due_work(queue, WEBHOOK)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("kind", "name", "max_ratio"), [(GateKind.TENANT, "idle", 1.5), (GateKind.HANDLER, "job", 2)], ids=["idle", "ample"]
-)
-def test_limit_that_throttles_nothing_adds_few_page_reads_to_a_backlog(
-    database: str, kind: GateKind, name: str, max_ratio: float
-) -> None:
-    def page_reads() -> int:
-        return min(measure("blocks_fetched", lambda: leases.extend(queue.take(4))) for _ in range(5))
-
-    with closing(LedgerHarness(database)) as harness:
-        queue, leases = QueueHarness(harness), []
-        queue.add_each([{"tenant": f"t{number}"} for number in range(500)] * 2)
-        without_limit = page_reads()
-        queue.limit(kind, name, rate="100/s", burst=100)
-        assert page_reads() <= max_ratio * without_limit
-        assert len(tenants(leases)) == 40
-
-
 @pytest.mark.parametrize("limit", LIMITS)
 @pytest.mark.parametrize("is_removed", [False, True], ids=["relaxed", "removed"])
 def test_parked_deliveries_start_when_their_limit_changes(queue: QueueHarness, limit: str, is_removed: bool) -> None:

@@ -1,7 +1,7 @@
 -- Claiming deliveries. reserve_3 selects them in one of four ways, and then leases them:
 --
 --   select_all_due_1    steady traffic: every due delivery fits into the claim (claim_all.sql)
---   select_only_flow_1  a backlog: only one flow is ready, and no limit is set
+--   select_only_flow_1  a backlog: only one flow is ready, and no limit applies to it
 --   select_fairly_1     round robin over lanes, tenants and flows (claim_fair.sql)
 --   select_solo_1       deliveries that must run in an isolated process
 --
@@ -12,6 +12,9 @@
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
 -- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
 -- on a column written as a single-value range, and rule one out by adding 0 to a column.
+--
+-- An old snapshot keeps the index entries of claimed deliveries, which lie at the front of each flow. A query that needs
+-- any delivery of a route or flow therefore scans backwards.
 
 -- Lease up to fresh + retries + redrives due deliveries and count an attempt for each.
 --
@@ -113,7 +116,12 @@ BEGIN
       c := {schema}.select_solo_1(c, of_routes);
     ELSE
       ready_routes := CASE WHEN cardinality(of_routes) > 4 THEN {schema}.ready_routes_1(of_routes) ELSE of_routes END;
-      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, ready_routes) END;
+      -- Beside limits, look for a single flow only if the worker's last claim found one.
+      IF c.room > 0 AND (NOT c.gated OR (cardinality(low_flows) = 1 AND NOT unparking)) THEN
+        c.low_flows := low_flows;
+        c.low_ats := low_ats;
+        c := {schema}.select_only_flow_1(c, ready_routes);
+      END IF;
       IF c.room > 0 AND c.hops > 0 THEN
         c := {schema}.select_fairly_1(c, ready_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
                                       flow_lines, flow_shares, flow_flows, low_flows, low_ats);
@@ -227,11 +235,11 @@ CREATE OR REPLACE FUNCTION {schema}.ready_routes_1(of_routes bigint[]) RETURNS b
 DECLARE
   ready constant bigint[] := ARRAY(
     WITH RECURSIVE r (route) AS (
-      SELECT -1::bigint
+      SELECT 9223372036854775807
       UNION ALL
       SELECT (SELECT s.route FROM {schema}.delivery_state s
-              WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route > r.route
-              ORDER BY s.route, s.lane LIMIT 1)
+              WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route < r.route
+              ORDER BY s.route DESC, s.lane DESC LIMIT 1)
       FROM r WHERE r.route IS NOT NULL)
     SELECT r.route FROM r);
 BEGIN
@@ -239,39 +247,55 @@ BEGIN
 END
 $$;
 
--- If at most one flow is ready, select its deliveries by priority and age, and set hops to 0 because there is nothing
--- else to search. Otherwise, return the claim unchanged.
+-- If at most one flow is ready and no limit applies to it, select its deliveries by priority and age, and set hops to 0
+-- because there is nothing else to search. Otherwise, select nothing. The claim's low_* are as for take_1.
 CREATE OR REPLACE FUNCTION {schema}.select_only_flow_1(INOUT c {schema}.claim, of_routes bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
-  head record;
+  low_flows constant bigint[] := c.low_flows;
+  low_ats   constant bigint[] := c.low_ats;
+  min_dead  constant int := 2000;          -- more than one claim leaves behind, so a snapshot must be retaining them
+  dead      bigint;
+  tail      record;
+  took      record;
 BEGIN
-  -- Read the first ready delivery of each route, and whether the route has another flow or lane.
+  c.low_flows := '{}';
+  c.low_ats := '{}';
+  -- Read the last ready delivery of each route, and whether the route has another flow or lane.
   SELECT h.*, count(*) OVER () > 1 OR (
            SELECT s.lane FROM {schema}.delivery_state s
            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = h.route
-             AND (s.lane, s.share, s.flow) > (h.lane, h.share, h.flow)
-           ORDER BY s.lane, s.share, s.flow LIMIT 1) IS NOT NULL AS has_rivals
-  INTO head
+             AND (s.lane, s.share, s.flow) < (h.lane, h.share, h.flow)
+           ORDER BY s.lane DESC, s.share DESC, s.flow DESC LIMIT 1) IS NOT NULL AS has_rivals
+  INTO tail
   FROM (SELECT h.* FROM unnest(of_routes) r (route) CROSS JOIN LATERAL (
-          SELECT s.route, s.lane, s.share, s.flow, s.priority, s.available_at, s.seq FROM {schema}.delivery_state s
+          SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
           WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.route
-          ORDER BY s.lane, s.share, s.flow, s.priority, s.available_at, s.seq LIMIT 1) h
+          ORDER BY s.lane DESC, s.share DESC, s.flow DESC LIMIT 1) h
         LIMIT 2) h;
   IF NOT FOUND THEN
     c.hops := 0;
-  ELSIF NOT head.has_rivals AND head.available_at <= c.now_us THEN
-    -- Starting at the head skips the dead index entries that a long-running snapshot retains.
-    c.selected := ARRAY(
-      SELECT s.ctid FROM {schema}.delivery_state s
-      WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = head.route AND s.lane = head.lane
-        AND s.share = head.share AND s.flow <= head.flow
-        AND (s.flow, s.priority, s.available_at, s.seq) >= (head.flow, head.priority, head.available_at, head.seq)
-        AND s.available_at <= c.now_us AND s.deadline_at > c.now_us
-      ORDER BY s.flow, s.priority, s.available_at, s.seq LIMIT c.room FOR UPDATE SKIP LOCKED);
-    c.room := c.room - cardinality(c.selected);
+  END IF;
+  IF NOT FOUND OR tail.has_rivals THEN
+    RETURN;
+  ELSIF c.gated THEN
+    IF 0 <> ANY (({schema}.gates_over_1(0, 0, ARRAY[tail.seq], ARRAY[tail.seq], c.now_us, true)).states) THEN
+      RETURN;
+    END IF;
+  END IF;
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_fair');
+  took := {schema}.take_1(tail.route, tail.lane, ARRAY[tail.share], ARRAY[tail.flow], ARRAY[c.room], NULL, c.room,
+                          c.now_us, low_flows, low_ats);
+  IF took.got <> '{}' THEN                 -- otherwise select_fairly_1 puts the deliveries that are not due to sleep
+    c.selected := took.got;
+    c.room := c.room - cardinality(took.got);
     c.hops := 0;
-    c.tenant_cursors := jsonb_build_array(jsonb_build_array(head.route, head.lane, head.share, 0));
+    c.tenant_cursors := jsonb_build_array(jsonb_build_array(tail.route, tail.lane, tail.share, 0));
+    IF c.room = 0 AND (took.low_flows = low_flows
+                       OR {schema}.dead_entries_1('{schema}.delivery_state_fair') - dead >= min_dead) THEN
+      c.low_flows := took.low_flows;
+      c.low_ats := took.low_ats;
+    END IF;
   END IF;
 END
 $$;

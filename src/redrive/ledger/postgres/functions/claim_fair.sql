@@ -89,6 +89,7 @@ DECLARE
   spread     int;                          -- tenants, or flows of one tenant, examined per step
   step       record;                       -- the step's flows: see turns_1
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
+  seqs bigint[]; has_seqs boolean;
   limited    boolean;
   amount     int;
   dealt      record;                       -- their quotas: see deal_1
@@ -106,8 +107,13 @@ BEGIN
     EXIT WHEN step.f_share IS NULL;        -- other workers have claimed everything
 
     IF c.gated THEN
+      -- Reading the flows' first rows again by position is cheaper than searching the index.
+      seqs := ARRAY(SELECT s.seq FROM unnest(step.f_head, step.f_flow) WITH ORDINALITY h (head, flow, o)
+                    JOIN {schema}.delivery_state s ON s.ctid = h.head AND s.flow + 0 = h.flow ORDER BY h.o);
+      has_seqs := cardinality(seqs) = cardinality(step.f_flow);
       SELECT g.states, g.weights, g.limits, g.opens INTO states, weights, limits, opens
-      FROM {schema}.gates_over_1(of_route, of_lane, step.f_share, step.f_flow, c.now_us, false) g;
+      FROM {schema}.gates_over_1(of_route, of_lane, CASE WHEN has_seqs THEN seqs ELSE step.f_share END, step.f_flow,
+                                 c.now_us, has_seqs) g;
       c := {schema}.lock_limits_1(c, states, limits, opens);
       IF is_narrow AND 0 <> ANY (states)
          AND (step.some_left OR (NOT step.circle AND {schema}.limits_bind_1(c, states, limits, weights))) THEN

@@ -13,9 +13,9 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   FROM (VALUES (0::smallint, ''), (1::smallint, of_handler), (2::smallint, of_destination), (3::smallint, of_tenant),
                (4::smallint, (SELECT d.credential FROM {schema}.destination d
                               WHERE d.destination_id = of_destination AND of_handler = 'webhook'
-                                -- evaluated once, and usually null
-                                AND (SELECT min(x.name) FROM {schema}.gate x WHERE x.kind = 4) IS NOT NULL))) v (kind, name)
+                                AND (SELECT max(x.kind) FROM {schema}.gate x) = 4))) v (kind, name)
   JOIN {schema}.gate g ON g.kind = v.kind AND g.name = v.name
+  WHERE v.kind >= (SELECT min(x.kind) FROM {schema}.gate x)   -- evaluated once, like the maximum
 $$;
 
 -- Return all limit scopes of a delivery, which include that of its Django queue: see domain/pools.py.
@@ -31,7 +31,7 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.gates_of_2 TO PUBLIC;   -- see claim_parking.sql
 
--- Return each flow's limits, tenant weight and state, based on its first delivery. The states are:
+-- Return each flow's limits, tenant weight and state, based on one of its deliveries. The states are:
 --
 --   0  unrestricted
 --   1  limited by the gates listed in limits; a plus sign marks an open circuit breaker that has chosen its probe
@@ -78,7 +78,7 @@ BEGIN
       FROM (SELECT s.seq FROM {schema}.delivery_state s
             WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = of_route AND s.lane = of_lane
               AND s.share = c.share AND s.flow BETWEEN c.flow AND c.flow AND NOT solo
-            ORDER BY s.flow, s.priority, s.available_at, s.seq LIMIT 1) s
+            ORDER BY s.flow DESC, s.priority DESC LIMIT 1) s
       JOIN {schema}.delivery d ON d.seq = s.seq
       UNION ALL
       SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo

@@ -11,7 +11,7 @@ BEGIN
   FROM unnest(of_routes) WITH ORDINALITY r (route, o) CROSS JOIN generate_series(0, 2) l (lane)
   WHERE (SELECT s.share FROM {schema}.delivery_state s
          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.route AND s.lane = l.lane
-         ORDER BY s.share LIMIT 1) IS NOT NULL;
+         ORDER BY s.share DESC LIMIT 1) IS NOT NULL;
 END
 $$;
 
@@ -240,7 +240,7 @@ CREATE OR REPLACE FUNCTION {schema}.take_1(of_route bigint, of_lane int, f_share
 LANGUAGE plpgsql AS $$
 DECLARE
   n      int := cardinality(f_share);
-  places int[]; ats bigint[]; more tid[]; i int; many int; dealt int;
+  places int[]; ats bigint[]; more tid[]; i int; many int; dealt int := 0;
 BEGIN
   got := '{}';
   IF f_head IS NOT NULL AND n <= most AND 1 = ALL (f_quota) THEN
@@ -265,7 +265,9 @@ BEGIN
   ELSE
     counts := f_quota;
   END IF;
-  dealt := (SELECT sum(q.quota) FROM unnest(f_quota) q (quota));
+  FOREACH many IN ARRAY f_quota LOOP
+    dealt := dealt + many;
+  END LOOP;
   LOOP
     SELECT array_agg(x.ctid), array_agg(x.o::int), array_agg(x.place) INTO more, places, ats
     FROM (SELECT due.ctid, c.o, due.place
