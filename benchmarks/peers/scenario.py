@@ -16,11 +16,13 @@ def rows() -> Iterator[Row]:
             yield Row(
                 f"{figure}_{name}", f"{title}, local server", "redrive", figure, baseline=name, baseline_title=label
             )
-    # Over a network, Celery on Redis would measure only its one consumer's serial round trips.
-    for delay_ms, server, names in ((0, "local server", ["celery", "dramatiq"]), (2, "server 2 ms away", ["dramatiq"])):
-        for name in names:
-            peer, title = f"{name}_{delay_ms}ms", f"No-op sync tasks, defaults, {server}"
-            yield Row(peer, title, f"redrive_{delay_ms}ms", baseline=peer, baseline_title=name.title())
+    for name, title, workload, delay_ms, limits in (
+        ("dramatiq_0ms", "defaults, local server", "redrive", 0, {}),
+        ("dramatiq_2ms", "defaults, server 2 ms away", "redrive", 2, {}),
+        ("prefetch_2ms", "with `prefetch`, server 2 ms away", "prefetch", 2, {"at_least": 0.9, "target": 1.5}),
+    ):
+        peer = {"baseline": f"dramatiq_{delay_ms}ms", "baseline_title": "Dramatiq"}
+        yield Row(name, f"No-op sync tasks, {title}", f"{workload}_{delay_ms}ms", **peer, **limits)
 
 
 SCENARIO = Scenario(

@@ -1,4 +1,4 @@
-"""The same sync task in redrive, Celery and Dramatiq, at default settings."""
+"""The same sync task in redrive and Dramatiq, at default settings."""
 
 from __future__ import annotations
 
@@ -27,13 +27,6 @@ def redrive_app(url: str, folder: Path) -> tuple[Any, Any]:
     return app, app.task(name="record")(task_function(folder))
 
 
-def celery_app(url: str, folder: Path) -> tuple[Any, Any]:
-    from celery import Celery
-
-    app = Celery(broker=url)
-    return app, app.task(name="record", shared=False)(task_function(folder)).delay
-
-
 def dramatiq_app(url: str, folder: Path) -> tuple[Any, Any]:
     import dramatiq
     from dramatiq.brokers.redis import RedisBroker
@@ -43,7 +36,7 @@ def dramatiq_app(url: str, folder: Path) -> tuple[Any, Any]:
     return broker, dramatiq.actor(task_function(folder)).send
 
 
-APPS = {"redrive": redrive_app, "celery": celery_app, "dramatiq": dramatiq_app}
+APPS = {"redrive": redrive_app, "dramatiq": dramatiq_app}
 
 
 def __getattr__(name: str) -> Any:

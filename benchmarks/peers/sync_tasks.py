@@ -1,4 +1,4 @@
-"""A sync task, run by each queue's own worker command without options, and timed from the first task to the last."""
+"""A sync task, run by each queue's own worker command, and timed from the first task to the last."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from benchmarks.support.worker_command import running, start_times, wait_until
 
 WORKERS = {
     "redrive": "redrive worker --app benchmarks.peers.sync_apps:redrive",
-    "celery": "celery --app benchmarks.peers.sync_apps:celery worker",
+    "prefetch": "redrive worker --app benchmarks.peers.sync_apps:redrive --prefetch",
     "dramatiq": "dramatiq benchmarks.peers.sync_apps:dramatiq",
 }
-TASKS = {"redrive": 6_000, "celery": 1_000, "dramatiq": 6_000}
+TASKS = 6_000
 
 
 def measure(queue: str, delay_ms: int, context: Context) -> Figures:
-    count = context.scaled(TASKS[queue] // (2 if delay_ms else 1))
+    count = context.scaled(TASKS)
     started = start_times(context.folder, count)
     with ExitStack() as stack:
-        if queue == "redrive":
+        if queue != "dramatiq":
             url = stack.enter_context(context.database())
-            app, task = APPS[queue](url, context.folder)
+            app, task = APPS["redrive"](url, context.folder)
             with app:
                 app.init()
                 enqueue_rate(app, map(task.spec, range(count)))
