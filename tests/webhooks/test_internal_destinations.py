@@ -3,14 +3,16 @@
 import base64
 import json
 import shlex
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
+from subprocess import CalledProcessError
 
 import psycopg
 import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
+from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
 
@@ -77,7 +79,7 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
     endpoint = saas.acme.create(saas.hooks.url("/acme"))
     saas.publish("jobs.early")  # before the type became a job type
     saas.work()
-    add_internal(saas, reason="a job reached a customer")
+    jobs = add_internal(saas, reason="a job reached a customer")
     saas.publish("jobs.reset")
     saas.publish("unlisted", destination="jobs")
     order = saas.publish("order.paid")
@@ -85,6 +87,7 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
     backfill = Resend(destination=saas.acme.create(saas.hooks.url("/new")).id, backfill=True)
     for selection in (backfill, Resend(destination=endpoint.id), Resend(tenant="acme")):
         assert {copy.event for copy in saas.app.plans.preview(selection).copies} == {order.event_id}
+    saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()), reason="no longer published")
     saas.app.destinations.remove("jobs", reason="replaced")
     assert saas.app.plans.preview(backfill).event_types == ("jobs.early", "order.paid")
 
@@ -104,6 +107,37 @@ def test_subscription_to_a_type_that_tenants_receive_needs_a_reason(saas):
     saas.app.destinations.update("jobs", widened, reason="it is a job")
     saas.app.destinations.update("jobs", replace(widened, policy=ONCE))
     assert recipients(saas, saas.publish("order.paid")) == {jobs.destination_id}
+
+
+@pytest.mark.promise("internal-isolation")
+def test_subscription_that_keeps_published_jobs_from_tenants_is_not_dropped_by_accident(saas):
+    saas.acme.create(saas.hooks.url("/acme"))
+    jobs = add_internal(saas, event_types=("jobs.**", "addressed.*"))
+    saas.publish("jobs.reset")
+    saas.publish("addressed.reset", destination="jobs")
+    with pytest.raises(Conflict):
+        saas.app.destinations.update("jobs", replace(jobs.settings, event_types=("addressed.*",)))
+    with pytest.raises(Conflict):
+        saas.app.destinations.remove("jobs", reason="unused")
+    assert recipients(saas, saas.publish("jobs.reset")) == {jobs.destination_id}
+
+    saas.app.destinations.update("jobs", replace(jobs.settings, event_types=("jobs.reset",)))
+    successor = add_internal(saas, "successor")
+    saas.app.destinations.remove("jobs", reason="replaced")
+    assert recipients(saas, saas.publish("jobs.reset")) == {successor.destination_id}
+
+
+@on_sqlite
+@pytest.mark.promise("internal-isolation")
+def test_older_producer_cannot_send_a_job_to_an_endpoint(saas, tmp_path):
+    endpoint = saas.acme.create(saas.hooks.url("/acme"))
+    add_internal(saas, event_types=("jobs.**", "task.*"))
+    release = Release("0.7.0", saas.url, tmp_path)
+    for event_type in ("jobs.user.reset", "task.reset", "task.user.created", "jobs"):
+        with suppress(CalledProcessError):
+            release.run("publish", event_type, "--event-id", event_type, "--tenant", "acme")
+    deliveries = saas.acme.deliveries(endpoint, actor=CUSTOMER).items
+    assert {delivery.event_type for delivery in deliveries} == {"task.user.created", "jobs"}
 
 
 @on_sqlite

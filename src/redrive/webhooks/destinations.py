@@ -23,7 +23,13 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.internal_settings import internal_settings, refuse_takeover, require_admin, set_default_limit
+from redrive.webhooks.internal_settings import (
+    internal_settings,
+    refuse_exposure,
+    refuse_takeover,
+    require_admin,
+    set_default_limit,
+)
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import DestinationRecord, read_records
@@ -173,7 +179,8 @@ class Destinations:
             current: The settings you last read, to detect a concurrent update.
 
         Raises:
-            Conflict: The stored settings differ from ``current``.
+            Conflict: The stored settings differ from ``current``. Or no ``reason`` was given, and an internal
+                destination's new subscriptions would take events from tenants, or send recent job types to them.
             ForbiddenAddress: SSRF protection blocks the URL.
             NotFound: The destination does not exist.
         """
@@ -247,11 +254,14 @@ class Destinations:
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
             previous = _readable_settings(tx, row)
-            if row.is_internal and previous is not None:
-                refuse_takeover(tx, [text for text in settings.event_types if text not in previous.event_types], reason)
+            job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
+            if row.is_internal:
+                refuse_takeover(tx, [text for text in settings.event_types if text not in job_filters], reason)
             # After the privilege check, because it reads the secrets.
             refuse_malformed_secrets(settings, previous, self._signing.schemes)
             updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)
+            if reason is None and (dropped := [text for text in job_filters if text not in settings.event_types]):
+                refuse_exposure(tx, dropped)
             return load(tx, updated_row)
 
         return self._ledger.transact_sync(update, "operator")
@@ -321,6 +331,7 @@ class Destinations:
             actor: User to authorize and record in the audit log. Requires the operator role.
 
         Raises:
+            Conflict: The destination is internal, and jobs that it has recently received would reach tenants instead.
             NotFound: The destination does not exist.
         """
         check_reason(reason)
@@ -330,7 +341,10 @@ class Destinations:
             if row.is_internal:
                 require_admin(actor)
             if not row.removed:
+                job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
                 removal.mark_removed(tx, now, row, actor, reason)
+                if job_filters:
+                    refuse_exposure(tx, job_filters)
             return row.destination_id
 
         destination_id = self._ledger.transact_sync(write, "operator")

@@ -12,6 +12,7 @@ from redrive.domain.internal import DEFAULT_CONCURRENCY, OWN_EVENT_PREFIX
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.settings import DEFAULT_CERTIFICATE, DestinationSettings
@@ -43,16 +44,38 @@ def refuse_takeover(tx: Tx, new_filters: Sequence[str], reason: str | None) -> N
     """Require a reason for subscriptions that would take away event types that tenants have recently received."""
     if reason is not None or not new_filters:
         return
-    prefer_index_scans(tx)
-    for (event_type,) in sorted(tx.rows(sql("destination_recent_types"), (_RECENT_DELIVERIES,))):
-        if not event_type.startswith(OWN_EVENT_PREFIX) and any(
-            filter_matches(text, event_type) for text in new_filters
-        ):
+    for event_type in _recent_unaddressed_types(tx, new_filters, to_tenants=True):
+        raise Conflict(
+            f"tenants receive {event_type} events, and would stop if an internal destination subscribed to them",
+            param="event_types",
+            hint="use a prefix that only jobs have, such as jobs.**, or give a reason if these events are jobs",
+        )
+
+
+def refuse_exposure(tx: Tx, former_filters: Sequence[str]) -> None:
+    """After a change of subscriptions, refuse it if jobs that are still being published would now reach tenants."""
+    subscriptions = Subscriptions(tx)
+    for event_type in _recent_unaddressed_types(tx, former_filters, to_tenants=False):
+        if not subscriptions.is_job_type(event_type):
             raise Conflict(
-                f"tenants receive {event_type} events, and would stop if an internal destination subscribed to them",
+                f"{event_type} jobs were recently published without a destination, and further ones would reach "
+                "tenants' endpoints",
                 param="event_types",
-                hint="use a prefix that only jobs have, such as jobs.**, or give a reason if these events are jobs",
+                hint="subscribe another internal destination to them first; or, once they are no longer published, "
+                "change this destination's event types with a reason",
             )
+
+
+def _recent_unaddressed_types(tx: Tx, filters: Sequence[str], *, to_tenants: bool) -> list[str]:
+    """Return the matching types that recently went to tenants, or else to internal destinations, by subscription."""
+    prefer_index_scans(tx)
+    return sorted(
+        event_type
+        for event_type, to_tenant in tx.rows(sql("destination_recent_types"), (_RECENT_DELIVERIES,))
+        if to_tenant == to_tenants
+        and not event_type.startswith(OWN_EVENT_PREFIX)
+        and any(filter_matches(text, event_type) for text in filters)
+    )
 
 
 def set_default_limit(tx: Tx, now: int, destination_id: str, actor: str) -> None:
