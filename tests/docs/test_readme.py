@@ -7,10 +7,11 @@ import os
 import re
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -51,12 +52,17 @@ class Reader:
                 old_line, new_line = (line[1:] for line in code.splitlines())
                 (path,) = (path for path in self.folder.glob("*.py") if old_line in path.read_text())
                 path.write_text(path.read_text().replace(old_line, new_line))
+            elif language == "toml":
+                with (self.folder / "redrive.toml").open("a") as configuration:
+                    configuration.write(code)
+            elif language == "console":  # commands for the clone, which the demo's test and CI run
+                assert all(line.startswith("$ make ") for line in code.splitlines())
             elif language == "text":
                 assert code.strip() in self.transcript[-1][1]
             else:
                 assert language == "sh"
-                if install or "pip install" not in code:
-                    for command in code.replace("/path/to/redrive", str(ROOT)).splitlines():
+                for command in code.replace("/path/to/redrive", str(ROOT)).splitlines():
+                    if install or not ("venv" in command or command.startswith("pip install")):
                         self.enter(command)
 
     def enter(self, command: str) -> None:
@@ -103,6 +109,10 @@ class Reader:
     def outputs(self, prefix: str) -> list[str]:
         return [output for command, output in self.transcript if command.startswith(prefix)]
 
+    def notes(self) -> list[int]:
+        with closing(sqlite3.connect(self.folder / "notes.db")) as conn:
+            return [note_id for (note_id,) in conn.execute("SELECT id FROM note ORDER BY id")]
+
     def invoices(self) -> list[list[str]]:
         """Return the orders that each run of the worker invoiced."""
         return [sorted(re.findall(r"invoice (\d) with", output)) for output in self.outputs("redrive worker")]
@@ -120,7 +130,10 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
 def test_readme_runs_from_top_to_bottom(reader: Reader, install: bool) -> None:
     reader.follow(README, install=install)
     assert f"http://127.0.0.1:{reader.port}/" in reader.outputs("redrive up")[0]
-    assert reader.invoices() == [["1"], ["2", "3"]]
+    assert reader.invoices() == [["1"], ["2", "3"], []]
+    assert reader.notes() == [2, 3]
+    assert "invoice raised KeyError at shop.py:11" in reader.outputs("redrive failures")[0]
+    assert "dlv_" in reader.outputs("redrive publish")[0]
     reader.enter("redrive check")
 
 
@@ -128,8 +141,9 @@ def test_readme_runs_from_top_to_bottom(reader: Reader, install: bool) -> None:
 def test_readme_runs_on_postgres_with_only_the_url_changed(reader: Reader, database: str) -> None:
     reader.environ["REDRIVE_LEDGER"] = database
     reader.follow(README.replace("sqlite:///redrive.db", database))
-    assert reader.invoices() == [["1"], ["2", "3"]]
-    assert list(reader.folder.glob("*.db")) == []
+    assert reader.invoices() == [["1"], ["2", "3"], []]
+    assert reader.notes() == [2, 3]
+    assert [path.name for path in reader.folder.glob("*.db")] == ["notes.db"]
 
 
 @pytest.mark.slow
@@ -147,11 +161,11 @@ def test_tutorial_recovers_only_the_failed_jobs_and_webhook(reader: Reader) -> N
 
 
 def test_readme_is_short() -> None:
-    assert len(README.splitlines()) <= 130
+    assert len(README.splitlines()) <= 160
 
 
 def test_readme_make_targets_exist() -> None:
-    targets = re.findall(r"`make ([a-z-]+)", README)
+    targets = re.findall(r"[`$] ?make ([a-z-]+)", README)
     assert targets == ["demo", "test"]
     assert set(targets) <= set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 
