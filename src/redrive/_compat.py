@@ -99,6 +99,7 @@ MOVED: Final[dict[str, str]] = {
     "redrive.ledger.fold": "redrive.ledger.integrity.fold",
     "redrive.ledger.gate_upkeep": "redrive.ledger.maintenance.gate_cleaner",
     "redrive.ledger.gated_work": "redrive.ledger.stats.throttled",
+    "redrive.ledger.stats.stuck_tenants": "redrive.insight.health.stuck_tenants",
     "redrive.ledger.gates": "redrive.ledger.limits.gates",
     "redrive.ledger.gauges": "redrive.ledger.stats.gauges",
     "redrive.ledger.halting": "redrive.ledger.lifecycle.halt",

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.exposition import read
+from tests.support.fair_support import QueueHarness
 from tests.support.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
 
 from redrive.domain.gates import Gate, GateKind
@@ -13,7 +14,7 @@ from redrive.insight.metrics import render_metrics
 from redrive.insight.overview import Overview
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.records import Count
-from redrive.ledger.stats import fleet, startable
+from redrive.ledger.stats import fleet
 from redrive.ledger.tx import Tx
 from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
@@ -54,15 +55,11 @@ def test_concurrency_limit_caps_the_count_of_deliveries_that_can_start(harness: 
     assert due_and_startable(harness) == (Count(29), Count(1))
 
 
-def test_count_of_claimable_deliveries_is_a_lower_bound_when_there_are_too_many_limits_to_check(
-    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    enqueue(harness, 30, destinations=3)
-    for n in range(3):
-        Limits(harness.ledger).set(Gate(GateKind.DESTINATION, f"d{n}"), concurrency=4)
-    assert due_and_startable(harness)[1] == Count(12)
-    monkeypatch.setattr(startable, "MAX_COUNT_QUERIES", 2)
-    assert due_and_startable(harness)[1] == Count(9, more=True)
+@pytest.mark.slow
+def test_startable_count_is_exact_with_a_limit_on_every_destination(harness: LedgerHarness) -> None:
+    enqueue(harness, 360, destinations=120)
+    QueueHarness(harness).gates(GateKind.DESTINATION, {f"d{n}": {"concurrency": 2} for n in range(120)})
+    assert due_and_startable(harness) == (Count(360), Count(240))
 
 
 @pytest.mark.full

@@ -620,7 +620,7 @@ def test_with_too_many_destinations_to_inspect_the_rest_count_as_unblocked_unles
     assert (unblocked, blocked.count) == (Count(1, True), 4)
     harness.change("UPDATE @gate SET kind = 0, name = ''")
     unblocked, blocked, _ = due(harness)
-    assert (unblocked, blocked) == (NONE, Count(4, True))
+    assert (unblocked, blocked) == (NONE, Count(5))
 
 
 # --- load and ceiling --------------------------------------------------------------------------------

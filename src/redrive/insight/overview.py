@@ -15,7 +15,6 @@ from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
 from redrive.insight.destination_state import DestinationStatus, classify_status, read_destinations
 from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
-from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
 from redrive.insight.health.survey import survey_health
@@ -27,7 +26,7 @@ from redrive.insight.situation import (
     SystemSummary,
     is_incident,
 )
-from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery, find_stuck_delivery, handlers_without_worker
+from redrive.insight.stuck import handlers_without_worker, stuck_delivery_of
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -80,9 +79,8 @@ class _Workload(NamedTuple):
     running: Count
     has_deliveries: bool
     """Whether any delivery was ever accepted."""
-    has_blocked: bool = False
-    """Whether a limit or pause blocks a due delivery. This and the following fields are not set for one tenant."""
     startable: Count | None = None
+    """Not set for one tenant."""
 
 
 class Overview:
@@ -109,7 +107,7 @@ class Overview:
         return self._ledger.read_sync(query)
 
     def brief_summary(self, *, tenant: str | None = None) -> SystemSummary:
-        """Return :meth:`system_summary` for all open dead letters, without the destinations and ``stuck``."""
+        """Return :meth:`system_summary` for all open dead letters, without the destinations."""
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> SystemSummary:
@@ -268,8 +266,6 @@ class _Snapshot:
             unlisted=len(ranked) - len(others) - len(listed),
             unlisted_dead=survey.dead_count - sum(health.total for health in summaries),
             others=skipped + sum(bool(standing.destination) for standing in others),
-            unserved=handlers_without_worker(self.tx, self.now) if self.tenant is None else (),
-            stuck=self._find_stuck(self._workload, survey.failures.report(_MAX_FAILURES)),
             delivered_at=self._latest_success_time(summaries, is_sample=skipped > 0 or len(ranked) > sample_size),
             dead_before=NONE if survey.dead else search.count_bounded(self.tx, all_dead, _MAX_COUNT),
         )
@@ -290,7 +286,8 @@ class _Snapshot:
             slots=sum(worker.slots for worker in workers),
             seen_at=min((worker.seen_at for worker in workers), default=None),
             pause=next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None),
-            unserved=(),
+            unserved=tuple(blocker.name for blocker in health.blockers if blocker.code is BlockerCode.UNSERVED),
+            stuck=stuck_delivery_of(health),
             standings=(),
             unlisted_dead=dead,
             others=0,
@@ -307,16 +304,6 @@ class _Snapshot:
         if is_sample:
             times.append(latest_success_at(self.tx, self.tenant))
         return max(filter(None, times), default=None)
-
-    def _find_stuck(self, workload: _Workload, failures: FailureReport) -> StuckDelivery | None:
-        """Find a delivery that is blocked or has waited too long, or else one of a tenant whose work is stuck."""
-        # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
-        is_delayed = workload.has_blocked or (workload.oldest_due_us or 0) >= STUCK_AFTER_US
-        stuck = find_stuck_delivery(self.tx, self.now, self.tenant) if workload.due.count and is_delayed else None
-        stuck_tenants = [group.name for group in failures.groups if group.state is FailureState.STUCK]
-        if stuck is None and stuck_tenants:
-            return find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
-        return stuck
 
     def _latest_enqueue_time(self) -> int | None:
         if self.tenant is None:
@@ -340,7 +327,6 @@ class _Snapshot:
             oldest_due_us=backlog.oldest_due_us,
             running=Count(backlog.leased),
             has_deliveries=self.tx.rows(sql("figures_span"))[0][0] is not None,
-            has_blocked=backlog.kept_back.count > 0,
             startable=backlog.startable,
         )
 

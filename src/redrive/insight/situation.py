@@ -132,7 +132,7 @@ class SystemSummary(Record):
     pause: PauseView | None
     """The global pause, if one is active."""
     unserved: tuple[str, ...]
-    """Handlers that no running worker has."""
+    """The handlers and pools of the ``unserved`` blockers in ``health``."""
     standings: tuple[DestinationSummary, ...]
     """Destinations that are unhealthy or have a failed backlog, worst first."""
     others: int
@@ -140,7 +140,7 @@ class SystemSummary(Record):
     pauses: tuple[PauseView, ...] = ()
     """Active pauses of destinations, tenants, handlers and credential scopes."""
     stuck: StuckDelivery | None = None
-    """The oldest due delivery, if it is long overdue."""
+    """The example of the first blocker in ``health`` that keeps deliveries waiting."""
     accepted_at: int | None = None
     """When the last delivery was accepted."""
     delivered_at: int | None = None

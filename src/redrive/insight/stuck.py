@@ -1,4 +1,4 @@
-"""The oldest overdue delivery and the handlers without a worker, which the overview's summary includes."""
+"""A delivery that does not start, and the handlers without a worker."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from redrive.domain.handlers import executor_of
 from redrive.insight.health.causes import OVERDUE_US
+from redrive.insight.health.records import HealthReport
 from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
@@ -20,12 +21,21 @@ STUCK_AFTER_US: Final = OVERDUE_US
 
 @dataclass(frozen=True, slots=True)
 class StuckDelivery(Record):
-    """The oldest due delivery and the reason that it has not started."""
+    """A waiting delivery and the reason that it has not started."""
 
     delivery: str
     since_at: int
     reason: StateReason
     """The most important reason."""
+
+
+def stuck_delivery_of(health: HealthReport) -> StuckDelivery | None:
+    """Return the example of the first blocker that keeps deliveries waiting, other than by failing."""
+    for blocker in health.blockers:
+        if blocker.delivery and not blocker.code.is_failure:
+            reason = StateReason(blocker.code.reason_code, blocker.summary, blocker.since_at)
+            return StuckDelivery(blocker.delivery, blocker.since_at, reason)
+    return None
 
 
 def find_stuck_delivery(
@@ -34,7 +44,7 @@ def find_stuck_delivery(
     """Return the oldest due delivery if it has waited for at least ``after_us`` microseconds.
 
     This includes deliveries that wait for an isolated process (``SOLO``). In a large backlog, only those expiring first
-    are scanned.
+    are scanned. Kept for released callers.
     """
     groups = load.group_unfinished(tx, now, tenant=tenant)
     oldest = min(

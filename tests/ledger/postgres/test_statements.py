@@ -224,9 +224,7 @@ KEYED: dict[str, list[Any]] = {
     "verify_transition": [5, 2000],
     "verify_top": [],
     "verify_window": [5, 2000, 99999],
-    "figures_arrivals": [5, START, "webhook", 100],
-    "figures_arrivals_destination": [5, START, "d1", 100],
-    "figures_arrivals_tenant": [5, START, "t1", 100],
+    "figures_arrivals": [5, '["d1"]', '["t1"]', 100, START, START, START, START],
     "figures_first_since": [5, 1, 1000],
     "figures_span": [],
     "why_handlers": [100, 100],
@@ -248,9 +246,12 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "why_line": ([7, 0, 0, 35, NOW, 100], {FAIR, PARKED}),
     "why_live": (["django.default", "d1", None, NOW, 100], {ENDS, "delivery_pkey", "job_options_pkey"}),
     "why_live_tenant": ([0, None, NOW, 100, "[7]"], {FAIR, "delivery_state_aside", ENDS, "delivery_pkey"}),
-    "due_flows": ([NOW, 100], {FAIR, PARKED, "delivery_pkey", "destination_pkey"}),
-    "due_in_line": ([json.dumps([[7, 0, 0, 7]]), NOW, 100], {FAIR, PARKED}),
-    "due_aside": ([NOW, 100], {ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"}),
+    "due_scan": (
+        [NOW, 100, "{7}", 100, False],
+        {"delivery_state_claimable", PARKED, ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"},
+    ),
+    "due_flows": ([False, "{7}", 100], {FAIR, PARKED, "delivery_pkey", "destination_pkey"}),
+    "due_in_flows": ([False, json.dumps([[7, 0, 0, 7]]), NOW, 100, 100], {FAIR, PARKED}),
     "due_isolated": ([NOW, 100], {"delivery_state_solo", "delivery_pkey", "job_options_pkey"}),
     "count_newest": ([100], {"delivery_state_pkey"}),
     "metrics_held": ([100], {HELD}),
@@ -320,7 +321,8 @@ def test_queries_on_unfinished_deliveries_use_indexes_whatever_the_planner_stati
         sort_nodes = [node for node in plan_nodes if node["Node Type"] in ("Sort", "Incremental Sort")]
         may_sort = (
             "count_newest",
-            "due_aside",
+            "due_scan",
+            "due_in_flows",
             "why_live",
             "why_live_tenant",
             "why_marked",
@@ -356,8 +358,8 @@ STEADY |= {
     "overview_accepted",
     "overview_accepted_tenant",
     "due_flows",
-    "due_in_line",
-    "due_aside",
+    "due_in_flows",
+    "due_scan",
     "due_isolated",
 }
 STEADY |= {name for name in (*KEYED, *LIVE) if name.startswith(("why_", "figures_", "doctor_", "metrics_"))}

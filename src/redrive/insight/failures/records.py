@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import IMPORT_CATEGORIES
+from redrive.insight.health.stuck_tenants import StuckReason
 from redrive.ledger.records import Record
-from redrive.ledger.stats.stuck_tenants import StuckReason
 
 
 class FailureKind(enum.StrEnum):

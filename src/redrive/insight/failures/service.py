@@ -14,6 +14,7 @@ from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.tx import Tx
 
 
@@ -53,7 +54,7 @@ class Failures:
             check_label(tenant, "tenant")
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(
-            lambda tx: current_failures(tx, ledger_now(tx, estimate), actor, tenant).report(limit)
+            lambda tx: current_failures(with_cached_reads(tx), ledger_now(tx, estimate), actor, tenant).report(limit)
         )
 
     @operation(Role.VIEWER, "view failures", BY_EVENT_TYPE, get("/failures/{failure}", "show_failure"))

@@ -37,11 +37,11 @@ from redrive.insight.failures.survey import (
     is_small_backlog,
     survey_failures,
 )
+from redrive.insight.health.stuck_tenants import StuckReason
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats.stuck_tenants import StuckReason
 from redrive.ledger.tx import Tx
 
 T = TypeVar("T")

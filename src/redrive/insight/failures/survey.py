@@ -32,11 +32,12 @@ from redrive.insight.failures.records import (
     FailureState,
     FailureTotal,
 )
+from redrive.insight.health import stuck_tenants
+from redrive.insight.health.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.records import ABSENT
-from redrive.ledger.stats import failures, stuck_tenants
+from redrive.ledger.stats import failures
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import FailureCount
-from redrive.ledger.stats.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.tx import Tx
 
 T = TypeVar("T")

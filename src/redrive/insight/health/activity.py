@@ -69,6 +69,12 @@ class FleetActivity:
         """Return whether the workers that could run a group have no free slot."""
         return all(worker.leases >= max(worker.slots, 1) for worker in self._serving(group.handler, group.pool))
 
+    def is_filled_by(self, attempts: int, group: BacklogGroup | None = None) -> bool:
+        """Return whether all workers, or those of a group, are full, and ``attempts`` are most of their slots."""
+        workers = self.workers if group is None else self._serving(group.handler, group.pool)
+        slots = sum(worker.slots for worker in workers)
+        return 0 < slots < 2 * attempts and all(worker.leases >= worker.slots for worker in workers)
+
     def hangs_filling_limit(self, view: GateView) -> set[str]:
         """Return the handlers that hang in a limit scope, if no other attempt is running in it."""
         hung = [group for group in self.hung if view.gate in group.scopes and not self.hangs[group.handler].is_looping]

@@ -137,6 +137,12 @@ class CauseFinder:
                 causes = self._of_delay(group, causes)
             yield from ((group, cause) for cause in causes)
 
+    def waits_only_for_tenant(self, group: BacklogGroup) -> bool:
+        """Return whether a worker runs a group's handler, and no loaded scope except its tenant restricts it."""
+        return self._coverage.runs(group.handler, group.envelope_version, group.pool) and all(
+            cause.scope.kind == GateKind.TENANT.label for cause in self._of_limits(group)
+        )
+
     def is_customers_choice(self, destination: str) -> bool:
         """Return whether a destination is an endpoint that its customer has disabled."""
         return destination in self.destinations and self.destinations[destination].is_disabled_by_customer
@@ -198,8 +204,9 @@ class CauseFinder:
 
         scope = CauseScope(view.kind, view.name, owner)
         if view.paused:
-            since = self.pauses[view.gate].paused_at if view.gate in self.pauses else None
-            yield cause(BlockerCode.PAUSED, self.wording.paused, since, view.paused_until_at)
+            pause = self.pauses.get(view.gate)
+            text = partial(self.wording.paused, pause=pause)
+            yield cause(BlockerCode.PAUSED, text, pause.paused_at if pause else None, view.paused_until_at)
         if view.blocked_until_at is not None:
             yield cause(BlockerCode.THROTTLED, self.wording.throttled, view.blocked_at, view.blocked_until_at)
         if view.breaker != Breaker.CLOSED.label:

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain.identity import derive_id
-from redrive.insight.health.causes import Cause, CauseScope, sole_tenant
+from redrive.insight.health.causes import Cause, CauseScope, gate_of, sole_tenant
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport, WorkBlocker
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Count
 
 _SEVERITY_RANKS: Final = {severity: rank for rank, severity in enumerate((*BlockerSeverity, None))}
@@ -30,10 +31,10 @@ class _Entry:
 
 
 class BlockerList:
-    """The causes that have been found so far."""
+    """The causes that have been found so far. The listed destinations are loaded into ``names`` in one query."""
 
-    def __init__(self, now: int) -> None:
-        self._now = now
+    def __init__(self, now: int, names: ScopeFormatter | None = None) -> None:
+        self._now, self._names = now, names
         self._entries: dict[tuple[BlockerCode, CauseScope, str], _Entry] = {}
 
     def add(self, cause: Cause, waiting: Count, delivery: str | None = None, tenants: Iterable[str] = ()) -> None:
@@ -65,6 +66,8 @@ class BlockerList:
         listed = [
             entry for entry in entries[:limit] if entry.severity is BlockerSeverity.INCIDENT or not incidents_only
         ]
+        if self._names is not None:
+            self._names.load(gate_of(entry.cause.scope) for entry in listed if entry.cause.scope.kind == "destination")
         return HealthReport(
             now_at=self._now,
             healthy=all(entry.severity is BlockerSeverity.INFO for entry in entries),

@@ -104,7 +104,7 @@ class _Survey:
         self._tx, self._now, self._tenant, self._within = tx, now, tenant, within
         self._ignored_handlers = ignored_handlers
         self._finder = CauseFinder(tx, now, tenant, is_confined=tenant is not None)
-        self.blockers = BlockerList(now)
+        self.blockers = BlockerList(now, self._finder.names)
         lost = [group for group in self._finder.activity.running if group.condition == WaitCondition.LOST]
         self.groups = list(filter(self._includes, [*self._read_waiting(), *lost, *backlog.awaiting_turn(tx, now)]))
 
@@ -324,8 +324,12 @@ class _Survey:
             return
         count = Count(sum(group.size for group in due), any(group.more for group in due))
         unpaused = [group for group in due if self._finder.pauses.keys().isdisjoint(group.scopes)]
-        for overload in load.overloads(self._tx, self._now, count):
-            gate = gate_of(CauseScope(overload.kind, overload.name))
+        overloads = {
+            gate_of(CauseScope(overload.kind, overload.name)): overload
+            for overload in load.overloads(self._tx, self._now, count)
+        }
+        self._finder.names.load(overloads)
+        for gate, overload in overloads.items():
             since_at = min((group.at for group in unpaused if gate in group.scopes), default=self._now)
             severity = INCIDENT if self._now - since_at >= LONG_WAIT_US else WARNING
             scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(gate))

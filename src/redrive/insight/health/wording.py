@@ -20,7 +20,7 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.maintenance.refused_sweeps import RefusedSweep
-from redrive.ledger.records import Count, format_whole_seconds
+from redrive.ledger.records import Count, PauseView, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
@@ -289,10 +289,13 @@ class ScopeWording:
     def __init__(self, tx: Tx, now: int, names: ScopeFormatter) -> None:
         self._tx, self._now, self._names = tx, now, names
 
-    def paused(self, view: GateView) -> Wording:
+    def paused(self, view: GateView, pause: PauseView | None = None) -> Wording:
+        """Describe a scope's pause, which is looked up unless it is given."""
         until, summary = view.paused_until_at, f"{self._names.distinct_gate(view.gate)} is paused"
         end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
-        for since, _, actor, reason, stops_age in self._tx.rows(sql("why_pause"), (int(view.gate.kind), view.name)):
+        known = [(pause.paused_at, until, pause.actor, pause.reason, pause.age == "stop")] if pause else []
+        params = (int(view.gate.kind), view.name)
+        for since, _, actor, reason, stops_age in known or self._tx.rows(sql("why_pause"), params):
             summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
             if is_erasure_pause(self._tx, view.gate, reason):
                 return Wording(summary, "let a worker finish the erasure", "redrive ledger erasures")

@@ -6,9 +6,10 @@ and shared by all tenants. A webhook destination and a job destination can have 
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
@@ -33,14 +34,22 @@ class ScopeFormatter:
     def __init__(self, tx: Tx, *, qualifies: bool = True) -> None:
         self._tx = tx
         self._qualifies = qualifies
-        self._cache: dict[str, tuple[str, str, bool] | None] = {}
+        self._cache: dict[str, tuple[str, str, bool, str | None] | None] = {}
 
-    def _find(self, name: str) -> tuple[str, str, bool] | None:
-        """Return a registered destination's tenant and name, and whether another tenant uses the same name."""
-        if name not in self._cache:
-            rows = self._tx.rows(sql("why_destination"), (name,))
-            self._cache[name] = (rows[0][0], rows[0][1], bool(rows[0][6])) if rows else None
+    def load(self, scopes: Iterable[Gate]) -> None:
+        """Look up the destinations among ``scopes`` in one query."""
+        names = [gate.name for gate in scopes if gate.kind is GateKind.DESTINATION and gate.name not in self._cache]
+        rows = self._tx.rows(sql("why_destinations"), (json.dumps(names),)) if names else []
+        self._cache |= dict.fromkeys(names) | {row[0]: row[1:] for row in rows}
+
+    def _find(self, name: str) -> tuple[str, str, bool, str | None] | None:
+        """Return a registered destination's tenant, name, whether another tenant uses that name, and credential."""
+        self.load([Gate(GateKind.DESTINATION, name)])
         return self._cache[name]
+
+    def credential(self, name: str) -> str | None:
+        """Return a destination's credential scope, or None if it has none or is not registered."""
+        return None if (row := self._find(name)) is None else row[3]
 
     def destination(self, name: str) -> str:
         """Return a display name: ``orders``, or ``orders of tenant acme`` if ambiguous. Job destinations are as is."""

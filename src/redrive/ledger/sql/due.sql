@@ -80,23 +80,6 @@ SELECT count(*), min(available_at) FROM (
   ORDER BY available_at LIMIT ?4
 )
 
--- name: route_most_due (postgres)
--- The route with the most due deliveries. $1 JSON array of routes $2 now $3 cap per route and priority
-SELECT r.route::bigint FROM json_array_elements_text($1::text::json) AS r (route) CROSS JOIN generate_series(0, 3) p (priority)
-GROUP BY 1 ORDER BY sum((SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state
-  WHERE disposition = 0 AND hold = 0 AND route = r.route::bigint AND priority = p.priority::smallint
-    AND available_at <= $2::bigint
-  ORDER BY available_at LIMIT $3::bigint) AS due)) DESC, 1
-LIMIT 1
-
--- name: route_most_due (sqlite)
-SELECT r.value FROM json_each(?1) r CROSS JOIN (VALUES (0), (1), (2), (3)) p
-GROUP BY 1 ORDER BY sum((SELECT count(*) FROM (
-  SELECT 1 FROM delivery_state INDEXED BY delivery_state_ready
-  WHERE disposition = 0 AND hold = 0 AND route = r.value AND priority = p.column1 AND available_at <= ?2 LIMIT ?3))) DESC, 1
-LIMIT 1
-
 -- name: due (postgres)
 -- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
 -- route and priority, plus the due rows. Leases last at most an hour, so the index scan stops there.
@@ -177,81 +160,87 @@ SELECT (SELECT count(*) FROM (
         WHERE disposition = 1 AND leased_until <= ?1)
 FROM ends
 
--- name: due_in_line (postgres)
--- Capped count and oldest due time of these flows' due deliveries, ready or parked.
--- $1 [[route, lane, share, flow], ...] (JSON) $2 now $3 cap
-SELECT count(*), min(available_at) FROM (
-  SELECT s.available_at
-  FROM jsonb_array_elements($1::text::jsonb) f CROSS JOIN generate_series(0, 3) p (priority)
-  CROSS JOIN LATERAL (
-    (SELECT s.available_at FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = (f.value ->> 0)::bigint
-       AND s.lane = (f.value ->> 1)::smallint AND s.share = (f.value ->> 2)::bigint
-       AND s.flow BETWEEN (f.value ->> 3)::bigint AND (f.value ->> 3)::bigint
-       AND s.priority = p.priority::smallint AND s.available_at <= $2::bigint
-     ORDER BY s.flow, s.available_at LIMIT $3::bigint)
-    UNION ALL
-    (SELECT s.available_at FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.parked AND s.route = (f.value ->> 0)::bigint
-       AND s.lane = (f.value ->> 1)::smallint AND s.share = (f.value ->> 2)::bigint
-       AND s.flow BETWEEN (f.value ->> 3)::bigint AND (f.value ->> 3)::bigint
-       AND s.priority = p.priority::smallint AND s.available_at <= $2::bigint
-     ORDER BY s.flow, s.available_at LIMIT $3::bigint)) s
-  LIMIT $3::bigint
-) AS due
-
--- name: due_in_line (sqlite)
-SELECT count(*), min(available_at) FROM (
-  SELECT s.available_at
-  FROM json_each(?1) f CROSS JOIN (VALUES (0), (1), (2), (3)) p
-  CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
-  WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = json_extract(f.value, '$[0]')
-    AND s.lane = json_extract(f.value, '$[1]') AND s.share = json_extract(f.value, '$[2]')
-    AND s.flow = json_extract(f.value, '$[3]') AND s.priority = p.column1 AND s.available_at <= ?2
-  LIMIT ?3
+-- name: due_scan (postgres)
+-- Counts of the oldest due deliveries, and of the first parked ones, as throttled._ScanRow. Due order is close to the
+-- order of the table, so a page is read once for all its rows, even before a vacuum. The listed shares are counted by
+-- flow, with their names. All other shares of a route are counted together, which needs no lookup.
+-- $1 now $2 deliveries to read from each index $3 shares (null: all) $4 maximum rows
+-- $5 read only the deliveries outside the ready queue (scheduled or isolated)
+WITH due AS (
+  (SELECT false AS is_parked, route, share, flow, available_at, seq FROM {schema}.delivery_state
+   WHERE (SELECT NOT $5::boolean) AND disposition = 0 AND hold = 0 AND attempt + 0 < max_attempts AND parked IS NOT TRUE
+     AND available_at <= $1::bigint
+   ORDER BY available_at LIMIT $2::bigint)
+  UNION ALL
+  (SELECT true, route, share, flow, available_at, seq FROM {schema}.delivery_state
+   WHERE (SELECT NOT $5::boolean) AND disposition = 0 AND parked AND available_at <= $1::bigint
+   ORDER BY route, lane, share, flow LIMIT $2::bigint)
+  UNION ALL
+  (SELECT false, route, share, flow, available_at, seq FROM {schema}.delivery_state
+   WHERE (SELECT $5::boolean) AND disposition = 0 AND hold = 0 AND stage + 0 = 1 AND parked IS NOT TRUE
+     AND available_at <= $1::bigint
+   ORDER BY available_at, seq LIMIT $2::bigint)
+  UNION ALL
+  (SELECT false, route, share, flow, available_at, seq FROM {schema}.delivery_state
+   WHERE (SELECT $5::boolean) AND disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= $1::bigint
+   ORDER BY route, available_at, seq LIMIT $2::bigint)
+), by_flow AS (
+  SELECT is_parked, route, count(*) AS size, min(available_at) AS due_at, min(seq) AS seq,
+         CASE WHEN $3::text IS NULL OR share IN (SELECT unnest($3::text::bigint[])) THEN flow END AS named_flow
+  FROM due GROUP BY flow, share, route, is_parked
 )
+SELECT g.is_parked, g.route, g.size, g.largest, g.due_at, d.tenant, d.destination, d.credential
+FROM (SELECT is_parked, route, named_flow, sum(size)::bigint AS size, max(size) AS largest, min(due_at) AS due_at,
+             min(seq) AS seq
+      FROM by_flow GROUP BY named_flow, route, is_parked ORDER BY named_flow NULLS FIRST LIMIT $4::bigint) g
+LEFT JOIN LATERAL (
+  SELECT d.tenant, d.destination, (SELECT x.credential FROM {schema}.destination x
+                                   WHERE x.destination_id = d.destination AND d.handler = 'webhook') AS credential
+  FROM {schema}.delivery d WHERE d.seq = g.seq AND g.named_flow IS NOT NULL OFFSET 0) d ON true
+
+-- name: due_scan (sqlite)
+WITH due AS (
+  SELECT * FROM (SELECT route, share, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_fair
+                 WHERE disposition = 0 AND hold = 0 AND stage = 0 AND available_at <= ?1 LIMIT ?2 * NOT ?5)
+  UNION ALL
+  SELECT * FROM (SELECT route, share, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_asleep
+                 WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= ?1 LIMIT ?2)
+  UNION ALL
+  SELECT * FROM (SELECT route, share, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_solo
+                 WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= ?1 LIMIT ?2)
+), by_flow AS (
+  SELECT route, count(*) AS size, min(available_at) AS due_at, seq,
+         CASE WHEN ?3 IS NULL OR share IN (SELECT value FROM json_each(?3)) THEN flow END AS named_flow
+  FROM due GROUP BY flow, share, route
+)
+SELECT 0, g.route, g.size, g.largest, g.due_at, d.tenant, d.destination, x.credential
+FROM (SELECT route, named_flow, sum(size) AS size, max(size) AS largest, min(due_at) AS due_at, min(seq) AS seq
+      FROM by_flow GROUP BY named_flow, route ORDER BY named_flow LIMIT ?4) g
+LEFT JOIN delivery d ON d.seq = CASE WHEN g.named_flow IS NOT NULL THEN g.seq END
+LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'webhook'
 
 -- name: due_flows (postgres)
--- The ready and parked flows, by loose index scan. Returns whether each has a due delivery, and the names of its
--- limit scopes, which all its deliveries share.
--- $1 now $2 cap
+-- The ready or the parked flows, by loose index scan, with names as in due_scan. $1 parked $2 shares $3 cap
 WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
   SELECT (-9223372036854775808)::bigint, 0::smallint, 0::bigint, 0::bigint, 0::bigint, 0::bigint
   UNION ALL
-  SELECT f.route, f.lane, f.share, f.flow, f.seq, t.n + 1
-  FROM t CROSS JOIN LATERAL (
-    (SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0
-       AND (s.route, s.lane, s.share, s.flow) > (t.route, t.lane, t.share, t.flow)
-     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
+  SELECT f.*, t.n + 1 FROM t CROSS JOIN LATERAL (
+    (SELECT route, lane, share, flow, seq FROM {schema}.delivery_state
+     WHERE (SELECT NOT $1::boolean) AND disposition = 0 AND hold = 0 AND stage = 0
+       AND (route, lane, share, flow) > (t.route, t.lane, t.share, t.flow)
+     ORDER BY route, lane, share, flow LIMIT 1)
     UNION ALL
-    (SELECT s.route, s.lane, s.share, s.flow, s.seq FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.parked
-       AND (s.route, s.lane, s.share, s.flow) > (t.route, t.lane, t.share, t.flow)
-     ORDER BY s.route, s.lane, s.share, s.flow, s.priority, s.available_at LIMIT 1)
-    ORDER BY route, lane, share, flow LIMIT 1) f
-  WHERE t.n < $2::bigint
+    (SELECT route, lane, share, flow, seq FROM {schema}.delivery_state
+     WHERE (SELECT $1::boolean) AND disposition = 0 AND parked AND (route, lane, share, flow) > (t.route, t.lane, t.share, t.flow)
+     ORDER BY route, lane, share, flow LIMIT 1)) f
+  WHERE t.n < $3::bigint
 )
-SELECT t.route, t.lane, t.share, t.flow, due.at IS NOT NULL, d.handler, d.destination, d.tenant, d.credential
-FROM t CROSS JOIN LATERAL (
-  SELECT d.handler, d.destination, d.tenant,
-         (SELECT x.credential FROM {schema}.destination x
-          WHERE x.destination_id = d.destination AND d.handler = 'webhook') AS credential
-  FROM {schema}.delivery d WHERE d.seq = t.seq OFFSET 0) d
-LEFT JOIN LATERAL (
-  SELECT s.at FROM generate_series(0, 3) p (priority) CROSS JOIN LATERAL (
-    (SELECT s.available_at AS at FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = t.route AND s.lane = t.lane
-       AND s.share = t.share AND s.flow BETWEEN t.flow AND t.flow AND s.priority = p.priority::smallint
-       AND s.available_at <= $1::bigint
-     ORDER BY s.flow, s.available_at LIMIT 1)
-    UNION ALL
-    (SELECT s.available_at AS at FROM {schema}.delivery_state s
-     WHERE s.disposition = 0 AND s.parked AND s.route = t.route AND s.lane = t.lane
-       AND s.share = t.share AND s.flow BETWEEN t.flow AND t.flow AND s.priority = p.priority::smallint
-       AND s.available_at <= $1::bigint
-     ORDER BY s.flow, s.available_at LIMIT 1)) s
-  LIMIT 1) due ON true
+SELECT t.route, t.lane, t.share, t.flow, d.tenant, d.destination, d.credential
+FROM t LEFT JOIN LATERAL (
+  SELECT d.tenant, d.destination, (SELECT x.credential FROM {schema}.destination x
+                                   WHERE x.destination_id = d.destination AND d.handler = 'webhook') AS credential
+  FROM {schema}.delivery d
+  WHERE d.seq = t.seq AND ($2::text IS NULL OR t.share = ANY ((SELECT $2::text::bigint[])::bigint[])) OFFSET 0) d ON true
 WHERE t.n > 0
 
 -- name: due_flows (sqlite)
@@ -265,54 +254,44 @@ WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
     WHERE f.disposition = 0 AND f.hold = 0 AND f.stage = 0
       AND (f.route, f.lane, f.share, f.flow) > (+t.route, +t.lane, +t.share, +t.flow)
     ORDER BY f.route, f.lane, f.share, f.flow LIMIT 1)
-  WHERE t.n < ?2
+  WHERE t.n < ?3
 )
-SELECT t.route, t.lane, t.share, t.flow,
-       EXISTS (SELECT 1 FROM (VALUES (0), (1), (2), (3)) p CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
-               WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = t.route AND s.lane = t.lane
-                 AND s.share = t.share AND s.flow = t.flow AND s.priority = p.column1 AND s.available_at <= ?1),
-       d.handler, d.destination, d.tenant, x.credential
-FROM t CROSS JOIN delivery d ON d.seq = t.seq
+SELECT t.route, t.lane, t.share, t.flow, d.tenant, d.destination, x.credential
+FROM t LEFT JOIN delivery d ON d.seq = CASE WHEN ?2 IS NULL OR t.share IN (SELECT value FROM json_each(?2)) THEN t.seq END
 LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'webhook'
 WHERE t.n > 0
 
--- name: due_aside (postgres)
--- Due deliveries outside the ready queue (scheduled or isolated), by flow: count, oldest due time and the names of the
--- limit scopes.
--- $1 now $2 cap per stage
-WITH due AS MATERIALIZED (
-  (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
-   WHERE disposition = 0 AND hold = 0 AND stage + 0 = 1 AND parked IS NOT TRUE AND available_at <= $1::bigint
-   ORDER BY available_at, seq LIMIT $2::bigint)
-  UNION ALL
-  (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
-   WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= $1::bigint
-   ORDER BY route, available_at, seq LIMIT $2::bigint)
-),
-flow AS MATERIALIZED (
-  SELECT route, count(*) AS many, min(available_at) AS oldest, min(seq) AS seq FROM due GROUP BY route, flow
+-- name: due_in_flows (postgres)
+-- The position, due count and oldest due time of these ready or parked flows.
+-- $1 parked $2 [[route, lane, share, flow], ...] (JSON) $3 now $4 cap for each flow $5 cap for all flows together
+WITH f AS MATERIALIZED (
+  SELECT n - 1 AS position, (j ->> 0)::bigint AS route, (j ->> 1)::smallint AS lane, (j ->> 2)::bigint AS share,
+         (j ->> 3)::bigint AS flow
+  FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS e (j, n)
 )
-SELECT f.route, f.many, f.oldest, d.handler, d.destination, d.tenant, d.credential
-FROM flow f CROSS JOIN LATERAL (
-  SELECT d.handler, d.destination, d.tenant,
-         (SELECT x.credential FROM {schema}.destination x
-          WHERE x.destination_id = d.destination AND d.handler = 'webhook') AS credential
-  FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
+SELECT position, count(*), min(available_at) FROM (
+  SELECT f.position, s.available_at FROM f CROSS JOIN LATERAL (
+    (SELECT available_at FROM {schema}.delivery_state
+     WHERE (SELECT NOT $1::boolean) AND disposition = 0 AND hold = 0 AND stage = 0 AND route = f.route AND lane = f.lane
+       AND share = f.share AND flow BETWEEN f.flow AND f.flow AND available_at <= $3::bigint
+     ORDER BY flow, priority, available_at LIMIT $4::bigint)
+    UNION ALL
+    (SELECT available_at FROM {schema}.delivery_state
+     WHERE (SELECT $1::boolean) AND disposition = 0 AND parked AND route = f.route AND lane = f.lane
+       AND share = f.share AND flow BETWEEN f.flow AND f.flow AND available_at <= $3::bigint
+     ORDER BY flow, priority, available_at LIMIT $4::bigint)) s
+  LIMIT $5::bigint
+) AS due GROUP BY position
 
--- name: due_aside (sqlite)
-WITH due (route, flow, available_at, seq) AS MATERIALIZED (
-  SELECT * FROM (SELECT route, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_asleep
-                 WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= ?1 LIMIT ?2)
-  UNION ALL
-  SELECT * FROM (SELECT route, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_solo
-                 WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= ?1 LIMIT ?2)
-),
-flow (route, many, oldest, seq) AS MATERIALIZED (
-  SELECT route, count(*), min(available_at), min(seq) FROM due GROUP BY route, flow
-)
-SELECT f.route, f.many, f.oldest, d.handler, d.destination, d.tenant, x.credential
-FROM flow f CROSS JOIN delivery d ON d.seq = f.seq
-LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'webhook'
+-- name: due_in_flows (sqlite)
+SELECT position, count(*), min(available_at) FROM (
+  SELECT f.key AS position, s.value AS available_at FROM json_each(?2) f CROSS JOIN json_each((
+    SELECT json_group_array(available_at) FROM (
+      SELECT available_at FROM delivery_state INDEXED BY delivery_state_fair
+      WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = f.value ->> 0 AND lane = f.value ->> 1
+        AND share = f.value ->> 2 AND flow = f.value ->> 3 AND available_at <= ?3 LIMIT ?4))) s
+  LIMIT ?5
+) GROUP BY position
 
 -- name: due_isolated (postgres)
 -- The limit scopes and the pool of the due deliveries that need an isolated process. $1 now $2 cap

@@ -388,44 +388,46 @@ SELECT (SELECT d.tenant FROM delivery d WHERE d.seq = busy.seq), started_at, seq
   ) GROUP BY share HAVING max(started_at) <= ?2
 ) AS busy ORDER BY started_at
 
--- name: failures_usual_duration (postgres)
--- The longest successful attempt among a tenant's deliveries before a seq. $1 tenant $2 seq $3 deliveries
-SELECT max((SELECT max(a.duration) FROM {schema}.attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
-FROM (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) >= ($1::text, -1) AND (tenant, seq) < ($1::text, $2::bigint)
-      ORDER BY tenant DESC, seq DESC LIMIT $3::bigint) AS n
+-- name: failures_usual_durations (postgres)
+-- Each tenant's longest successful attempt among its deliveries before a seq. $1 JSON object of seqs by tenant $2 deliveries
+SELECT j.key, (
+  SELECT max((SELECT max(a.duration) FROM {schema}.attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
+  FROM (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) >= (j.key, -1) AND (tenant, seq) < (j.key, j.value::bigint)
+        ORDER BY tenant DESC, seq DESC LIMIT $2::bigint) AS n)
+FROM json_each_text($1::text::json) j
 
--- name: failures_usual_duration (sqlite)
-SELECT max((SELECT max(a.duration) FROM attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
-FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3) AS n
+-- name: failures_usual_durations (sqlite)
+SELECT j.key, (
+  SELECT max((SELECT max(a.duration) FROM attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
+  FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = j.key AND seq < j.value
+        ORDER BY seq DESC LIMIT ?2) AS n)
+FROM json_each(?1) j
 
 -- name: failures_due (postgres)
--- A tenant's due deliveries, ready or parked, by flow: handler, destination, count, oldest due time and lowest seq.
--- $1 JSON array of routes $2 share $3 now $4 cap
-SELECT d.handler, d.destination, f.due, f.due_at, f.seq FROM (
-  SELECT count(*) AS due, min(available_at) AS due_at, min(seq) AS seq FROM (
-    SELECT s.* FROM json_array_elements_text($1::text::json) AS r (route)
+-- Tallies of the due deliveries of some tenants, ready or parked, by flow. $1 routes $2 shares $3 now $4 cap per share
+SELECT f.* FROM unnest($2::text::bigint[]) AS t (share) CROSS JOIN LATERAL (
+  SELECT min(seq), count(*), min(available_at) FROM (
+    SELECT s.* FROM unnest($1::text::bigint[]) AS r (route)
     CROSS JOIN (VALUES (0::smallint), (1::smallint), (2::smallint)) l (lane) CROSS JOIN LATERAL (
-      (SELECT flow, available_at, seq FROM {schema}.delivery_state
-       WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route::bigint AND lane = l.lane
-         AND share = $2::bigint
+      (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route AND lane = l.lane AND share = t.share
        ORDER BY flow, priority LIMIT $4::bigint)
       UNION ALL
-      (SELECT flow, available_at, seq FROM {schema}.delivery_state
-       WHERE disposition = 0 AND parked AND route = r.route::bigint AND lane = l.lane
-         AND share = $2::bigint
+      (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND parked AND route = r.route AND lane = l.lane AND share = t.share
        ORDER BY flow, priority LIMIT $4::bigint)
     ) s LIMIT $4::bigint
-  ) AS ready WHERE available_at <= $3::bigint GROUP BY flow
-) AS f CROSS JOIN LATERAL (SELECT d.handler, d.destination FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
+  ) AS ready WHERE available_at <= $3::bigint GROUP BY route, flow
+) f
 
 -- name: failures_due (sqlite)
-SELECT d.handler, d.destination, f.due, f.due_at, f.seq FROM (
-  SELECT count(*) AS due, min(available_at) AS due_at, min(seq) AS seq FROM (
-    SELECT s.flow, s.available_at, s.seq FROM json_each(?1) r CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
-    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.value AND s.lane IN (0, 1, 2) AND s.share = ?2
-    LIMIT ?4
-  ) WHERE available_at <= ?3 GROUP BY flow
-) AS f CROSS JOIN delivery d ON d.seq = f.seq
+SELECT min(s.seq), count(*), min(s.available_at) FROM json_each(?2) t CROSS JOIN json_each((
+  SELECT json_group_array(seq) FROM (
+    SELECT f.seq FROM json_each(?1) r CROSS JOIN delivery_state f INDEXED BY delivery_state_fair
+    WHERE f.disposition = 0 AND f.hold = 0 AND f.stage = 0 AND f.route = r.value AND f.lane IN (0, 1, 2)
+      AND f.share = t.value LIMIT ?4))) j
+CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
+WHERE s.available_at <= ?3 GROUP BY s.route, s.flow
 
 -- name: failure_snapshot_needed (postgres)
 -- Whether a snapshot exists, or the ledger has enough unfinished deliveries, dead letters or tenant limits to need one.

@@ -104,46 +104,44 @@ WHERE t.share IS NOT NULL
 SELECT (SELECT min(seq) FROM {schema}.delivery), (SELECT max(seq) FROM {schema}.delivery)
 
 -- name: figures_arrivals (postgres)
--- Count recent enqueues among the newest deliveries, for one handler and in total.
--- $1 first seq $2 since $3 handler (null: any) $4 cap
-SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint AND ($3::text IS NULL OR handler = $3::text)),
-       count(*) FILTER (WHERE first_queued_at >= $2::bigint)
-FROM (
-  SELECT first_queued_at, handler FROM {schema}.delivery WHERE seq >= $1::bigint ORDER BY seq DESC LIMIT $4::bigint
-) AS newest
+-- Recent enqueues among the newest deliveries of the whole ledger (by handler), and of each given destination and tenant.
+-- Returns the kind of scope, its name, and the counts since each of four times.
+-- $1 first seq $2 JSON array of destinations $3 JSON array of tenants $4 cap for each scope $5 to $8 times
+SELECT 1, handler, count(*) FILTER (WHERE at >= $5::bigint), count(*) FILTER (WHERE at >= $6::bigint),
+       count(*) FILTER (WHERE at >= $7::bigint), count(*) FILTER (WHERE at >= $8::bigint)
+FROM (SELECT handler, first_queued_at AS at FROM {schema}.delivery WHERE seq >= $1::bigint
+      ORDER BY seq DESC LIMIT $4::bigint) AS newest
+GROUP BY handler
+UNION ALL
+SELECT s.kind, s.name, c.* FROM (SELECT 2, json_array_elements_text($2::text::json)
+                                 UNION ALL SELECT 3, json_array_elements_text($3::text::json)) AS s (kind, name)
+CROSS JOIN LATERAL (
+  SELECT count(*) FILTER (WHERE at >= $5::bigint), count(*) FILTER (WHERE at >= $6::bigint),
+         count(*) FILTER (WHERE at >= $7::bigint), count(*) FILTER (WHERE at >= $8::bigint)
+  FROM ((SELECT first_queued_at AS at FROM {schema}.delivery
+         WHERE s.kind = 2 AND (destination, seq) >= (s.name, $1::bigint)
+           AND (destination, seq) <= (s.name, 9223372036854775807)
+         ORDER BY destination DESC, seq DESC LIMIT $4::bigint)
+        UNION ALL
+        (SELECT first_queued_at FROM {schema}.delivery
+         WHERE s.kind = 3 AND (tenant, seq) >= (s.name, $1::bigint) AND (tenant, seq) <= (s.name, 9223372036854775807)
+         ORDER BY tenant DESC, seq DESC LIMIT $4::bigint)) AS newest) c
 
 -- name: figures_arrivals (sqlite)
-SELECT count(CASE WHEN first_queued_at >= ?2 AND (?3 IS NULL OR handler = ?3) THEN 1 END),
-       count(CASE WHEN first_queued_at >= ?2 THEN 1 END)
-FROM (SELECT first_queued_at, handler FROM delivery WHERE seq >= ?1 ORDER BY seq DESC LIMIT ?4)
-
--- name: figures_arrivals_destination (postgres)
--- Count recent enqueues among a destination's newest deliveries. $1 first seq $2 since $3 destination $4 cap
-SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint) FROM (
-  SELECT first_queued_at FROM {schema}.delivery
-  WHERE (destination, seq) >= ($3::text, $1::bigint) AND (destination, seq) <= ($3::text, 9223372036854775807)
-  ORDER BY destination DESC, seq DESC LIMIT $4::bigint
-) AS newest
-
--- name: figures_arrivals_destination (sqlite)
-SELECT count(CASE WHEN d.first_queued_at >= ?2 THEN 1 END) FROM (
-  SELECT seq FROM delivery INDEXED BY delivery_by_destination
-  WHERE destination = ?3 AND seq >= ?1 ORDER BY seq DESC LIMIT ?4
-) n CROSS JOIN delivery d ON d.seq = n.seq
-
--- name: figures_arrivals_tenant (postgres)
--- Count recent enqueues among a tenant's newest deliveries. $1 first seq $2 since $3 tenant $4 cap
-SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint) FROM (
-  SELECT first_queued_at FROM {schema}.delivery
-  WHERE (tenant, seq) >= ($3::text, $1::bigint) AND (tenant, seq) <= ($3::text, 9223372036854775807)
-  ORDER BY tenant DESC, seq DESC LIMIT $4::bigint
-) AS newest
-
--- name: figures_arrivals_tenant (sqlite)
-SELECT count(CASE WHEN d.first_queued_at >= ?2 THEN 1 END) FROM (
-  SELECT seq FROM delivery INDEXED BY delivery_by_tenant
-  WHERE tenant = ?3 AND seq >= ?1 ORDER BY seq DESC LIMIT ?4
-) n CROSS JOIN delivery d ON d.seq = n.seq
+SELECT kind, name, sum(at >= ?5), sum(at >= ?6), sum(at >= ?7), sum(at >= ?8) FROM (
+  SELECT * FROM (SELECT 1 AS kind, handler AS name, first_queued_at AS at FROM delivery WHERE seq >= ?1
+                 ORDER BY seq DESC LIMIT ?4)
+  UNION ALL
+  SELECT 2, s.value, d.value FROM json_each(?2) s CROSS JOIN json_each((
+    SELECT json_group_array(first_queued_at) FROM (
+      SELECT first_queued_at FROM delivery INDEXED BY delivery_by_destination
+      WHERE destination = s.value AND seq >= ?1 ORDER BY seq DESC LIMIT ?4))) d
+  UNION ALL
+  SELECT 3, s.value, d.value FROM json_each(?3) s CROSS JOIN json_each((
+    SELECT json_group_array(first_queued_at) FROM (
+      SELECT first_queued_at FROM delivery INDEXED BY delivery_by_tenant
+      WHERE tenant = s.value AND seq >= ?1 ORDER BY seq DESC LIMIT ?4))) d
+) GROUP BY kind, name
 
 -- name: figures_ended (postgres)
 -- Total attempts and number of finished deliveries, in a sample that ends at the newest leased delivery. Leases last at

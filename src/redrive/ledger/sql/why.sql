@@ -29,6 +29,18 @@ SELECT tenant, name, enabled, disabled_at, disabled_why, probe_at,
 FROM {schema}.destination d
 WHERE destination_id = $1::text
 
+-- name: why_destinations (postgres)
+-- These destinations' IDs, tenants and names, whether another tenant uses the same name, and their credential scopes.
+-- $1 JSON array of destination IDs
+SELECT destination_id, tenant, name,
+       EXISTS (SELECT 1 FROM {schema}.destination o WHERE o.name = d.name AND o.tenant <> d.tenant), credential
+FROM {schema}.destination d WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
+
+-- name: why_destinations (sqlite)
+SELECT destination_id, tenant, name,
+       EXISTS (SELECT 1 FROM destination o WHERE o.name = d.name AND o.tenant <> d.tenant), credential
+FROM destination d WHERE destination_id IN (SELECT value FROM json_each(?1))
+
 -- name: why_state
 -- A delivery's fair-queueing keys and stage. $1 seq
 SELECT route, flow, share, stage FROM {schema}.delivery_state WHERE seq = $1::bigint

@@ -205,6 +205,12 @@ def _scan(tx: Tx, now: int, ranges: Sequence[_Range], cap: int) -> tuple[list[_G
     return tallies, remaining
 
 
+def due_groups(tx: Tx, now: int, tenants: Iterable[str], cap: int) -> list[BacklogGroup]:
+    """Return up to ``cap`` ready or parked deliveries of each of these tenants."""
+    params = (int_array(tx, load.waiting_routes(tx)), int_array(tx, map(compute_share_id, tenants)), now, cap)
+    return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("failures_due"), params)])
+
+
 def running_groups(tx: Tx, now: int) -> list[BacklogGroup]:
     """Return the running attempts of all tenants, including those whose lease has expired."""
     return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("backlog_running"), (now, _MAX_COUNTED))])

@@ -12,10 +12,11 @@ from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import duties, startable, throttled
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
-DUE_CAP: Final = 100_000
+DUE_CAP: Final = throttled.MAX_DUE
 """Maximum number of due deliveries counted."""
 ENVELOPE_CAP: Final = 10_000
 """Maximum number of waiting deliveries scanned per route. Also caps the held and leased totals."""
@@ -113,16 +114,18 @@ class Envelopes(Record):
 def count_due(tx: Tx, now: int, *, recurring: bool = True) -> DueView:
     """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
-    If a pause or limit blocks some tenants, destinations or handlers (``closed_gates``), extra statements separate the
-    deliveries that can start from the blocked ones. Without ``recurring``, ``next_due_at`` leaves out schedules and
-    probes.
+    If there is any pause or limit, one grouped scan separates the deliveries that can start from the blocked ones.
+    Without ``recurring``, ``next_due_at`` leaves out schedules and probes.
     """
+    tx = with_cached_reads(tx)
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
-    count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), (now, DUE_CAP + 1, _MAX_ROUTES))[0]
+    is_restricted = bool(throttled.free_capacities(tx, now))
+    params = (now, 0 if is_restricted else DUE_CAP + 1, _MAX_ROUTES)
+    count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), params)[0]
     ready, blocked = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
-    if count and (closed_gates := throttled.closed_gates(tx, now)):
-        due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP)
+    if is_restricted and oldest_due_at is not None:
+        due_work = throttled.due_work(tx, now, throttled.closed_gates(tx, now), DUE_CAP)
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
     startable_count = startable.count_within_shared_limits(tx, now, ready)
@@ -160,6 +163,7 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
 
 def count_throttled(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
     """Count the throttled or blocked due deliveries of these handler versions, and return when the first can start."""
+    tx = with_cached_reads(tx)
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
     closed_gates = throttled.closed_gates(tx, now)

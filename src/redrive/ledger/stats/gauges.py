@@ -16,6 +16,7 @@ from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.backlog import unusable_destinations
+from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables import schedules, stuck
@@ -115,11 +116,8 @@ def read(tx: Tx, estimate: int) -> Gauges:
 
 
 def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[StoppedDestination, ...]:
-    stopped = []
-    for destination_id in paused_ids:
-        rows = tx.rows(sql("why_destination"), (destination_id,))
-        tenant, display_name = rows[0][:2] if rows else ("", destination_id)
-        stopped.append(StoppedDestination(tenant, display_name, "paused"))
+    names = destination_names(tx, paused_ids)
+    stopped = [StoppedDestination(*names.get(paused_id, ("", paused_id)), "paused") for paused_id in paused_ids]
     disabled = sorted(
         StoppedDestination(row.tenant, row.name, "disabled")
         for row in unusable_destinations(tx, now, None).values()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import json
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -18,7 +19,6 @@ from redrive.domain.fairness import Bottleneck
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_share_id
-from redrive.domain.internal import NO_OWNER
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.base import Ledger
@@ -27,6 +27,8 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.cached_reads import with_cached_reads
+from redrive.ledger.stats.throttled import scan_due
 from redrive.ledger.tx import Tx
 
 WINDOW_US: Final = 300_000_000
@@ -42,7 +44,7 @@ _FINISHED_SAMPLE_SIZE: Final = 2_000
 MAX_ROUTES: Final = 1_000
 MAX_WORKERS: Final = 1_000
 _MAX_LIMITED_SCOPES: Final = 50
-"""Maximum number of limited scopes that ``status`` checks for overload."""
+"""Maximum number of limited scopes with due deliveries that ``status`` checks for overload."""
 
 
 class WaitCondition(enum.IntEnum):
@@ -58,6 +60,7 @@ class WaitCondition(enum.IntEnum):
     BLOCKED = 7
 
 
+_EVERYTHING: Final = Gate(GateKind.ALL)
 _WEBHOOKS: Final = Gate(GateKind.HANDLER, WEBHOOK)
 
 
@@ -233,6 +236,7 @@ class LoadMeter:
     """Load measurement for several scopes in one transaction. Shared inputs are read once."""
 
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
+        tx = with_cached_reads(tx)
         self.tx, self.now, self.window_us = tx, now, window_us
         self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.list_gates(tx, now)}
         """The limits and state of each restricted scope, such as a tenant or destination."""
@@ -249,45 +253,49 @@ class LoadMeter:
             *tx.rows(sql("figures_ended"), (now, _FINISHED_SAMPLE_SIZE))[0]
         )
         self.names = ScopeFormatter(tx)
-        self._min_seq_cache: dict[int, int] = {}
+        self._arrivals: dict[tuple[Gate, int], float] = {}
 
-    def _min_seq_since(self, since: int) -> int:
-        """Return an approximate lower bound on the seqs enqueued after ``since``. Seqs increase with ledger time."""
-        if since not in self._min_seq_cache:
-            min_seq, max_seq = self.tx.rows(sql("figures_span"))[0]
-            self._min_seq_cache[since] = (
-                0 if min_seq is None else self._first_seq_at(since - _ORDER_SKEW_US, min_seq, max_seq + 1)
-            )
-        return self._min_seq_cache[since]
+    def load_arrivals(self, scopes: Sequence[Gate], window_us: int) -> None:
+        """Measure the arrival rates of several scopes over ``window_us`` and over the last minute, in one query.
 
-    def _first_seq_at(self, instant: int, lower: int, upper: int) -> int:
-        """Binary-search for the lowest seq from ``lower`` to ``upper`` that was enqueued at ``instant`` or later."""
-        seq: int = self.tx.rows(sql("figures_first_since"), (instant, lower, upper))[0][0]
-        return seq
+        If a period contains :data:`MAX_ARRIVALS` deliveries or more, a shorter, more recent one is used.
+        """
+        spans_us = (window_us, *_SHORTER_WINDOWS_US)
+        counts = self._count_arrivals(scopes, spans_us)
+        for gate in scopes:
+            is_indexed = gate.kind in (GateKind.DESTINATION, GateKind.TENANT)
+            matched = counts[gate if is_indexed or gate.kind is GateKind.HANDLER else _EVERYTHING]
+            scanned = counts[gate if is_indexed else _EVERYTHING]
+            for period_us in (window_us, MINUTE):
+                fitting_us = [span_us for span_us in spans_us if span_us <= period_us]
+                span_us = max((us for us in fitting_us if scanned[us] < MAX_ARRIVALS), default=min(fitting_us))
+                is_whole = span_us == period_us
+                rate = fairness.per_second(matched[span_us], span_us) if is_whole else matched[span_us] * 1e6 / span_us
+                self._arrivals[gate, period_us] = rate
+
+    def _count_arrivals(self, scopes: Sequence[Gate], spans_us: Sequence[int]) -> dict[Gate, Counter[int]]:
+        """Count the enqueues of each recent span in these destinations and tenants, in each handler and in total."""
+        counts: dict[Gate, Counter[int]] = defaultdict(Counter)
+        min_seq, max_seq = self.tx.rows(sql("figures_span"))[0]
+        if min_seq is None:
+            return counts
+        since = self.now - max(spans_us) - _ORDER_SKEW_US
+        first_seq = self.tx.rows(sql("figures_first_since"), (since, min_seq, max_seq + 1))[0][0]
+        kinds = (GateKind.DESTINATION, GateKind.TENANT)
+        names = [json.dumps([gate.name for gate in scopes if gate.kind is kind]) for kind in kinds]
+        params = (first_seq, *names, MAX_ARRIVALS, *(self.now - span_us for span_us in spans_us))
+        for kind, name, *sizes in self.tx.rows(sql("figures_arrivals"), params):
+            by_span = dict(zip(spans_us, sizes, strict=True))
+            counts[Gate(GateKind(kind), name)].update(by_span)
+            if kind == GateKind.HANDLER:
+                counts[_EVERYTHING].update(by_span)
+        return counts
 
     def arrival_rate(self, gate: Gate, window_us: int) -> float:
-        """Return the deliveries enqueued per second in a scope.
-
-        If the window contains more than :data:`MAX_ARRIVALS` deliveries, a shorter, more recent window is used.
-        """
-        spans_us = [window_us, *(shorter_us for shorter_us in _SHORTER_WINDOWS_US if shorter_us < window_us)]
-        for span_us in spans_us:
-            matched, scanned = self._count_arrivals(gate, self.now - span_us)
-            if scanned < MAX_ARRIVALS:
-                return fairness.per_second(matched, span_us) if span_us == window_us else matched * 1e6 / span_us
-        return matched * 1e6 / span_us
-
-    def _count_arrivals(self, gate: Gate, since: int) -> tuple[int, int]:
-        """Return the number of recent deliveries in a scope, and the number scanned to find them."""
-        min_seq = self._min_seq_since(since)
-        if gate.kind is GateKind.DESTINATION:
-            rows = self.tx.rows(sql("figures_arrivals_destination"), (min_seq, since, gate.name, MAX_ARRIVALS))
-        elif gate.kind is GateKind.TENANT:
-            rows = self.tx.rows(sql("figures_arrivals_tenant"), (min_seq, since, gate.name, MAX_ARRIVALS))
-        else:
-            name = gate.name if gate.kind is GateKind.HANDLER else None
-            rows = self.tx.rows(sql("figures_arrivals"), (min_seq, since, name, MAX_ARRIVALS))
-        return rows[0][0], rows[0][-1]
+        """Return the deliveries enqueued per second in a scope."""
+        if (gate, window_us) not in self._arrivals:
+            self.load_arrivals([gate], window_us)
+        return self._arrivals[gate, window_us]
 
     def load(self, gate: Gate, waiting: Count | None = None) -> Load:
         """Compare the arrival rate of a limit scope (``gate``), such as a tenant, with its maximum throughput.
@@ -357,21 +365,20 @@ class LoadMeter:
     @cached_property
     def _busiest_handler(self) -> Gate:
         """The handler with the most due deliveries."""
-        routes = [route for (route,) in self.tx.rows(sql("routes_waiting"), (MAX_ROUTES,))]
-        for (route,) in self.tx.rows(sql("route_most_due"), (json.dumps(routes), self.now, MAX_SCANNED)):
-            return Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
-        return _WEBHOOKS
+        sizes = Counter[str]()
+        for group in scan_due(self.tx, self.now, None).groups:
+            sizes[group.handler] += group.size
+        return Gate(GateKind.HANDLER, max(sorted(sizes), key=sizes.__getitem__, default=WEBHOOK))
 
     def enclosing_scopes(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
         """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""
-        global_gate = Gate(GateKind.ALL)
         if gate.kind is GateKind.HANDLER:
-            return (global_gate, gate), gate.name
-        if gate.kind is GateKind.DESTINATION:
-            rows = self.tx.rows(sql("why_destination"), (gate.name,))
-            if rows and rows[0][0] != NO_OWNER:
-                return gates.delivery_scopes(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
-        return ((global_gate,) if gate == global_gate else (global_gate, gate)), None
+            return (_EVERYTHING, gate), gate.name
+        if gate.kind is GateKind.DESTINATION and (owner := self.names.owner(gate)):
+            scopes = [_EVERYTHING, _WEBHOOKS, gate, Gate(GateKind.TENANT, owner)]
+            credential = self.names.credential(gate.name)
+            return [*scopes, Gate(GateKind.CREDENTIAL, credential)] if credential else scopes, WEBHOOK
+        return ((_EVERYTHING,) if gate == _EVERYTHING else (_EVERYTHING, gate)), None
 
     def count_due(self, *gates: Gate) -> Count:
         """Count the due deliveries that belong to all the given scopes, which must be of different kinds."""
@@ -397,24 +404,30 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
     if not due.count:
         return ()
     meter = LoadMeter(tx, now)
-    total_load = meter.load(Gate(GateKind.ALL), due)
-    return (*((total_load,) if total_load.over else ()), *limited_overloads(meter))
+    limited = limited_overloads(meter)
+    total_load = meter.load(_EVERYTHING, due)
+    return (*((total_load,) if total_load.over else ()), *limited)
 
 
 def limited_overloads(meter: LoadMeter) -> list[Load]:
     """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
-    overloaded = []
     limited_gates = [
         view.gate
         for view in meter.gates.values()
         if (view.rate is not None or view.concurrency is not None)
         and view.gate.kind in (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
     ]
-    for gate in limited_gates[:_MAX_LIMITED_SCOPES]:
-        # Assume a backlog of one at first, so that the real backlog is counted only for likely overloads.
-        if meter.load(gate, Count(1)).over and (load := meter.load(gate)).over:
-            overloaded.append(load)
-    return overloaded
+    if not limited_gates:
+        return []
+    scan, groups = scan_due(meter.tx, meter.now, None), defaultdict(list)
+    for group in scan.groups:
+        for scope in group.scopes:
+            groups[scope].append(group)
+    backlogged = [gate for gate in limited_gates if gate in groups][:_MAX_LIMITED_SCOPES]
+    meter.load_arrivals([_EVERYTHING, *backlogged], meter.window_us)
+    meter.names.load(backlogged)
+    loads = (meter.load(gate, scan.count(groups[gate])) for gate in backlogged)
+    return [load for load in loads if load.over]
 
 
 def has_cleanup_worker(ledger: Ledger) -> bool:

@@ -17,9 +17,10 @@ from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.load import overloads
 from redrive.ledger.tables import pools, stuck
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 COUNT_CAP: Final = 100_000
 """Cap on the counts of finished deliveries and of each group of waiting deliveries."""
@@ -37,6 +38,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     A count with ``more`` is a lower bound. The cost is a few milliseconds with a small backlog and does not grow with
     the number of finished deliveries.
     """
+    tx = with_cached_reads(tx)
     prefer_index_scans(tx, sort=False)
     environment, created_at, stored_now, schema, accepted = tx.rows(sql("status_ledger"), (COUNT_CAP + 1,))[0]
     now = max(now, stored_now) if tx.dialect == "sqlite" else stored_now
@@ -125,20 +127,17 @@ def _summarize_waiting(
     Held deliveries are excluded.
     """
     served_routes = {route for worker in workers for route in worker.routes} | {(ALERT, CURRENT_VERSION)}
-    total, oldest = 0, None
+    total, oldest, *_ = tx.rows(sql("due"), (now, COUNT_CAP + 1, _MAX_ROWS))[0]
     unserved_pools = pools.unserved_pools(tx, now)
+    unserved = {
+        route.route_id: (route.handler, route.envelope_version, unserved_pools.get(route.route_id, ""))
+        for route in pools.waiting_routes(tx, now)[:_MAX_ROWS]
+        if (executor_of(route.handler), route.envelope_version) not in served_routes or route.route_id in unserved_pools
+    }
     waiting = Counter[tuple[str, int, str]]()
-    for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROWS,)):
-        for priority in range(4):
-            cap = COUNT_CAP + 1 - min(total, COUNT_CAP)
-            count, since = tx.rows(sql("route_due"), (route, priority, now, cap))[0]
-            total += count
-            if since is not None:
-                oldest = since if oldest is None else min(oldest, since)
-        handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (executor_of(handler), version) not in served_routes or route in unserved_pools:
-            count = tx.rows(sql("route_waiting"), (route, COUNT_CAP + 1))[0][0]
-            waiting[handler, version, unserved_pools.get(route, "")] += count
+    if unserved:
+        for route_id, count, *_ in tx.rows(sql("handler_waiting"), (int_array(tx, unserved), now, COUNT_CAP + 1)):
+            waiting[unserved[route_id]] += count
     unclaimed = (
         UnclaimedWork(handler, version, _capped(count), pool or None)
         for (handler, version, pool), count in sorted(waiting.items())

@@ -1,28 +1,61 @@
-"""Split due deliveries into those that can start and those that are throttled, blocked or paused.
+"""Count the due deliveries by the limits that apply to them, and split them into startable and blocked ones.
 
-All deliveries in a flow have the same limit scopes, so each flow is classified once and then counted through the claim
-index. Callers skip this if no scope is blocked.
+One grouped scan (:func:`scan_due`) supplies every such count of a survey. All deliveries in a flow have the same limit
+scopes, so names are looked up once per flow, and only for the tenants that a limit can concern.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Final
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
+from redrive.domain.identity import compute_share_id
+from redrive.domain.pools import handler_names
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.cached_reads import shared_result
 from redrive.ledger.tables import pools
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
+MAX_DUE: Final = 100_000
+"""Number of due deliveries that one scan reads."""
 MAX_FLOWS: Final = 10_000
-"""Maximum number of flows, and of deliveries outside the claim index, to classify. The rest count as startable."""
+"""Maximum number of flows to classify one by one. The rest count as startable."""
 REOPEN_GRACE_US: Final = 1_000_000
 """A scope that reopens within this time does not count as blocked, because even a burst worker waits for it."""
+_UNLIMITED: Final = FOREVER
+RouteFilter = Callable[[int], bool]
+
+
+class DueGroup(NamedTuple):
+    """Due deliveries with the same handler and the same restricted ``scopes``."""
+
+    handler: str
+    scopes: tuple[Gate, ...]
+    size: int
+    due_at: int
+    """The oldest due time."""
+    more: bool = False
+
+
+class DueScan(NamedTuple):
+    """The due deliveries in groups."""
+
+    groups: list[DueGroup]
+    is_partial: bool
+    """Whether some flows were not read at all."""
+
+    def count(self, groups: Iterable[DueGroup]) -> Count:
+        """Add up some of the groups."""
+        groups = list(groups)
+        return Count(sum(group.size for group in groups), self.is_partial or any(group.more for group in groups))
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,71 +84,162 @@ def reopens_at(view: GateView) -> int:
     return max(paused_until, breaker_until, view.blocked_until_at or 0, view.next_token_at or 0)
 
 
-def due_work(
-    tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Callable[[int], bool] = lambda route: True
-) -> DueWork:
+@shared_result
+def free_capacities(tx: Tx, now: int) -> Mapping[Gate, int]:
+    """Map each restricted scope to the number of attempts that it allows to start now."""
+    capacities = {}
+    for view in gates.list_gates(tx, now):
+        permits = None if view.concurrency is None else view.concurrency - view.in_use
+        trials = None if view.breaker == Breaker.CLOSED.label else 1
+        allowances = [n for n in (permits, view.tokens, trials, 0 if reopens_at(view) > now else None) if n is not None]
+        if allowances:
+            capacities[view.gate] = max(0, min(allowances))
+    return capacities
+
+
+def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: RouteFilter | None = None) -> DueWork:
     """Count the due deliveries that can start and those that are blocked, each up to ``cap``.
 
     ``closed`` maps each blocked limit scope to the time it reopens, and ``mine`` selects handler versions by route ID.
-    A flow is a queue whose deliveries all have the same limit scopes, so it is classified as a whole.
     """
-    flows = tx.rows(sql("due_flows"), (now, MAX_FLOWS + 1))
-    # Scheduled and isolated deliveries are outside the ready queue. This query returns them already counted.
-    staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
-    truncated = len(flows) > MAX_FLOWS or sum(count for _, count, *_ in staged_rows) > MAX_FLOWS
-    free, blocked, opens_at = _Part(), _Part(), FOREVER
-    queues = pools.django_queue_routes(tx, closed)
-    closed_routes = {entry.route_id: closed[Gate(GateKind.HANDLER, str(entry.pool))] for entry in queues}
-    for route, lane, share, flow, is_due, *names in flows:
-        if is_due and mine(route):
-            until = max(_closed_until(closed, *names), closed_routes.get(route, 0))
-            (blocked if until else free).flows.append((route, lane, share, flow))
-            opens_at = min(opens_at, until or FOREVER)
-    for route, count, since, *names in staged_rows:
-        if mine(route):
-            until = max(_closed_until(closed, *names), closed_routes.get(route, 0))
-            (blocked if until else free).add(count, since)
-            opens_at = min(opens_at, until or FOREVER)
-    for part in (free, blocked):
-        if part.flows:
-            part.add(*tx.rows(sql("due_in_line"), (json.dumps(part.flows), now, cap + 1))[0])
-    all_blocked = Gate(GateKind.ALL) in closed
+    scan = scan_due(tx, now, mine)
+    free = [group for group in scan.groups if closed.keys().isdisjoint(group.scopes)]
+    blocked = [group for group in scan.groups if not closed.keys().isdisjoint(group.scopes)]
+    opens_at = min((max(closed.get(scope, 0) for scope in group.scopes) for group in blocked), default=FOREVER)
+
+    def capped(count: Count, at_least: int = 0) -> Count:
+        return Count(min(max(count.count, at_least), cap), count.more or count.count > cap)
+
     return DueWork(
-        free=free.counted(cap, truncated and not all_blocked),
-        free_since=free.since,
-        gated=blocked.counted(cap, truncated and all_blocked),
+        # Unread flows may be able to start, and an autoscaler must then start a worker.
+        free=Count(0) if Gate(GateKind.ALL) in closed else capped(scan.count(free), int(scan.is_partial)),
+        free_since=min((group.due_at for group in free), default=None),
+        gated=capped(scan.count(blocked)),
         opens_at=None if opens_at == FOREVER else opens_at,
     )
 
 
-@dataclass(slots=True)
-class _Part:
-    flows: list[tuple[int, int, int, int]] = field(default_factory=list)
-    count: int = 0
-    since: int | None = None
+@shared_result
+def scan_due(tx: Tx, now: int, mine: RouteFilter | None, cap: int | None = None) -> DueScan:
+    """Group the due deliveries of the routes that ``mine`` selects, or of all, by their restricted scopes.
 
-    def add(self, count: int, since: int | None) -> None:
-        """Add ``count`` due deliveries, the oldest of which has been due since the time ``since``."""
-        self.count += count
-        if since is not None:
-            self.since = since if self.since is None else min(since, self.since)
+    The counts are exact up to ``cap`` deliveries (default: :data:`MAX_DUE`). If there are more, and a few large or
+    restricted queues fill the scan, the flows are counted separately, so that those queues do not hide the others.
+    """
+    return _DueScanner(tx, now, mine, MAX_DUE if cap is None else cap).scan()
 
-    def counted(self, cap: int, truncated: bool) -> Count:
-        """Return the count up to ``cap``, marked as a lower bound if it was capped or the scan was ``truncated``.
 
-        A truncated scan is assumed to have missed at least one delivery, so it never reports 0.
+class _ScanRow(NamedTuple):
+    is_parked: bool
+    route: int
+    size: int
+    largest: int
+    """The size of the largest flow."""
+    due_at: int
+    tenant: str | None
+    destination: str | None
+    credential: str | None
+
+
+class _DueScanner:
+    def __init__(self, tx: Tx, now: int, mine: RouteFilter | None, cap: int) -> None:
+        self._tx, self._now, self._cap = tx, now, cap
+        prefer_index_scans(tx, sort=False)
+        self._capacities = free_capacities(tx, now)
+        waiting_routes = pools.waiting_routes(tx, now)
+        self._routes = {route.route_id: route for route in waiting_routes if mine is None or mine(route.route_id)}
+        self._has_exceptions = bool(self._capacities) or len(self._routes) < len(waiting_routes)
+        self._shares = self._restricted_shares()
+        self._is_partial = False
+
+    def scan(self) -> DueScan:
+        rows = self._read() if any(route.is_due for route in self._routes.values()) else []
+        groups = []
+        for is_parked in (False, True):
+            part = [row for row in rows if row.is_parked == is_parked]
+            if sum(row.size for row in part) <= self._cap:
+                groups += self._group(part)
+            elif self._is_partial or not self._is_crowded(part):
+                self._is_partial = True
+                groups += self._group(part)
+            else:
+                groups += _merge([*self._group(part), *self._count_by_flow(is_parked)], max)
+        return DueScan(groups, self._is_partial)
+
+    def _restricted_shares(self) -> str | None:
+        """Return the shares whose flows can have a restriction of their own, or None if any share can."""
+        names = defaultdict(list)
+        for gate in self._capacities:
+            names[gate.kind].append(gate.name)
+        destinations = names[GateKind.DESTINATION]
+        rows = self._tx.rows(sql("failures_destination_names"), (json.dumps(destinations),)) if destinations else []
+        owners = [tenant for _, tenant, _ in rows if tenant]
+        if names[GateKind.CREDENTIAL] or len(owners) < len(destinations):
+            return None
+        # The default tenant's jobs may name any tenant's destination. Deliveries from before 0.3.0 have share 0.
+        tenants = {*names[GateKind.TENANT], *owners, *([DEFAULT_TENANT] if owners else [])}
+        return int_array(self._tx, [*sorted(map(compute_share_id, tenants)), *([0] if tenants else [])])
+
+    def _read(self, *, only_aside: bool = False) -> list[_ScanRow]:
+        rows = self._tx.rows(sql("due_scan"), (self._now, self._cap + 1, self._shares, MAX_FLOWS + 1, only_aside))
+        self._is_partial |= len(rows) > MAX_FLOWS or (only_aside and sum(row[2] for row in rows) > self._cap)
+        return list(map(_ScanRow._make, rows))
+
+    def _scopes(self, route_id: int, *names: str | None) -> tuple[Gate, ...]:
+        """Return the restricted scopes of a flow, given its tenant, destination and credential scope if they matter."""
+        route = self._routes[route_id]
+        scopes = [Gate(GateKind.HANDLER, name) for name in handler_names(route.handler, route.pool)]
+        kinds = (GateKind.TENANT, GateKind.DESTINATION, GateKind.CREDENTIAL)
+        scopes += [Gate(kind, name) for kind, name in zip(kinds, names, strict=True) if name]
+        return tuple(scope for scope in (Gate(GateKind.ALL), *scopes) if scope in self._capacities)
+
+    def _group(self, rows: Iterable[_ScanRow]) -> list[DueGroup]:
+        return _merge(
+            DueGroup(self._routes[row.route].handler, self._scopes(row.route, *row[-3:]), row.size, row.due_at)
+            for row in rows
+            if row.route in self._routes
+        )
+
+    def _is_crowded(self, rows: Sequence[_ScanRow]) -> bool:
+        """Return whether most of a full scan is restricted, not selected, or in the largest flow of its route."""
+        ordinary = [row for row in rows if row.route in self._routes and not self._scopes(row.route, *row[-3:])]
+        return self._has_exceptions and 2 * sum(row.size - row.largest for row in ordinary) < self._cap
+
+    def _count_by_flow(self, is_parked: bool) -> list[DueGroup]:
+        """Count the ready or the parked flows separately. Blocked, limited and other flows each have their own budget.
+
+        A restricted flow is read only as far as its limits allow it to start, or for an even share of the budget.
         """
-        return Count(min(max(self.count, int(truncated)), cap), truncated or self.count > cap)
+        groups = [] if is_parked else self._group(self._read(only_aside=True))
+        rows = self._tx.rows(sql("due_flows"), (is_parked, self._shares, MAX_FLOWS + 1))
+        self._is_partial |= len(rows) > MAX_FLOWS
+        flows = [(row[:4], self._scopes(row[0], *row[4:])) for row in rows if row[0] in self._routes]
+        even_share = max(1, self._cap // max(1, sum(bool(scopes) for _, scopes in flows)))
+        tiers = defaultdict(list)
+        for key, scopes in flows:
+            capacity = min((self._capacities[scope] for scope in scopes), default=_UNLIMITED)
+            tiers[capacity > even_share, capacity == _UNLIMITED].append((key, scopes, capacity))
+        for tier in tiers.values():
+            keys, flow_scopes, capacities = zip(*tier, strict=True)
+            flow_cap, total_cap = min(self._cap, max(even_share, *capacities)) + 1, self._cap + 2 * len(keys) + 1
+            rows = self._tx.rows(sql("due_in_flows"), (is_parked, json.dumps(keys), self._now, flow_cap, total_cap))
+            counts = {position: (size, due_at) for position, size, due_at in rows}
+            cut_at = max(counts) if sum(row[1] for row in rows) == total_cap else len(keys)
+            for position in [*counts, *range(cut_at + 1, len(keys))]:
+                size, due_at = counts.get(position, (0, self._now))
+                handler, more = self._routes[keys[position][0]].handler, size == flow_cap or position >= cut_at
+                groups.append(DueGroup(handler, flow_scopes[position], size, due_at, more))
+        return _merge(groups)
 
 
-def _closed_until(
-    closed: Mapping[Gate, int], handler: str, destination: str, tenant: str, credential: str | None
-) -> int:
-    """Return the time at which all of a delivery's scopes will be open, or 0 if none is blocked."""
-    return max(
-        closed.get(Gate(GateKind.ALL), 0),
-        closed.get(Gate(GateKind.HANDLER, handler), 0),
-        closed.get(Gate(GateKind.DESTINATION, destination), 0),
-        closed.get(Gate(GateKind.TENANT, tenant), 0),
-        closed.get(Gate(GateKind.CREDENTIAL, credential or ""), 0),
-    )
+def _merge(groups: Iterable[DueGroup], combine: Callable[[int, int], int] = int.__add__) -> list[DueGroup]:
+    """Combine the groups that have the same handler and scopes."""
+    merged: dict[tuple[str, tuple[Gate, ...]], DueGroup] = {}
+    for group in groups:
+        key = group.handler, group.scopes
+        if (other := merged.get(key)) is None:
+            merged[key] = group
+        else:
+            size, due_at = combine(group.size, other.size), min(group.due_at, other.due_at)
+            merged[key] = DueGroup(*key, size, due_at, group.more or other.more)
+    return list(merged.values())

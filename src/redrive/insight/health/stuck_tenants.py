@@ -1,23 +1,23 @@
-"""Tenants whose due deliveries do not start, although a worker could run them."""
+"""Tenants whose due deliveries do not start. :class:`CauseFinder` decides whether anything else explains the wait."""
 
 from __future__ import annotations
 
 import enum
 import json
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import executor_of
-from redrive.domain.identity import compute_share_id
 from redrive.domain.units import HOUR, MINUTE, SECOND
-from redrive.ledger.limits import gates
+from redrive.insight.health.causes import CauseFinder
+from redrive.insight.health.records import BlockerCode
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
-from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats import backlog
+from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.failures import share_range
-from redrive.ledger.stats.fleet import ListedWorker
-from redrive.ledger.stats.hangs import find_hangs
 from redrive.ledger.tx import Tx
 
 STUCK_US: Final = 30 * SECOND
@@ -30,8 +30,6 @@ _HISTORY: Final = 50
 _MAX_SCANNED: Final = 20_000
 _MIN_COUNTED: Final = 500
 """Number of due deliveries that are counted for each tenant, however many tenants are checked."""
-_MAX_FLOWS: Final = 3
-"""Number of a tenant's oldest queues (flows) that are checked for another reason to wait."""
 
 
 class StuckReason(enum.StrEnum):
@@ -71,14 +69,6 @@ class StuckTenant(NamedTuple):
     seq: int
 
 
-class _DueFlow(NamedTuple):
-    handler: str
-    destination: str
-    due: int
-    due_at: int
-    seq: int
-
-
 def find_suspects(tx: Tx, now: int, tenant: str | None, limit: int) -> list[Suspect]:
     """Return the tenants that may be stuck, with at most ``limit`` paused or rate-limited ones."""
     params = (now, now - STUCK_US, *share_range(tenant), _MAX_SCANNED)
@@ -96,22 +86,25 @@ def find_suspects(tx: Tx, now: int, tenant: str | None, limit: int) -> list[Susp
 
 def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTenant]:
     """Return the suspects that fill the workers, or have overdue deliveries which nothing else explains."""
-    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
-    routes, cap = json.dumps(load.waiting_routes(tx)), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
-    hanging_tenants = {tenant for hang in find_hangs(tx, now) for tenant in hang.tenants}
+    finder, cap = CauseFinder(tx, now), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
+    groups = backlog.due_groups(tx, now, [suspect.tenant for suspect in suspects], cap + 1)
+    finder.load_limits(
+        {Gate(GateKind.TENANT, suspect.tenant) for suspect in suspects}.union(*(group.scopes for group in groups))
+    )
+    by_tenant = defaultdict(list)
+    for group in sorted(groups, key=lambda group: group.at):
+        by_tenant[group.tenant].append(group)
+    running_seqs = {suspect.tenant: suspect.running_seq for suspect in suspects if suspect.running}
+    params = (json.dumps(running_seqs), _HISTORY)
+    usual_us = dict(tx.rows(sql("failures_usual_durations"), params)) if running_seqs else {}
     stuck = []
     for suspect in suspects:
-        rows = tx.rows(sql("failures_due"), (routes, compute_share_id(suspect.tenant), now, cap + 1))
-        flows = sorted(map(_DueFlow._make, rows), key=lambda flow: flow.due_at)
-        overdue = [flow for flow in flows if flow.due_at <= now - STUCK_US]
-        due = sum(flow.due for flow in flows)
-        fills_workers = _fills_workers(suspect, workers)
-        if not (overdue or fills_workers) or (reason := _confirm_reason(tx, now, suspect, due)) is None:
-            continue
-        if reason is StuckReason.HANGING and suspect.tenant not in hanging_tenants:
-            continue
-        if fills_workers or any(_could_start(tx, now, suspect, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
-            since_at = max(overdue[0].due_at if overdue else 0, suspect.started_at)
+        flows = by_tenant[suspect.tenant]
+        due, overdue = sum(flow.size for flow in flows), [flow for flow in flows if flow.at <= now - STUCK_US]
+        is_unusual = now - suspect.started_at >= 2 * (usual_us.get(suspect.tenant) or 0)
+        reason = _confirm_reason(finder, suspect, due) if is_unusual else None
+        if reason is not None and _has_no_other_cause(finder, suspect, reason, overdue):
+            since_at = max(overdue[0].at if overdue else 0, suspect.started_at)
             seq = suspect.running_seq or overdue[0].seq
             handlers = len({flow.handler for flow in flows})
             stuck.append(StuckTenant(suspect.tenant, reason, Count(min(due, cap), due > cap), since_at, handlers, seq))
@@ -120,43 +113,33 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
 
 def find_slot_holder(tx: Tx, now: int) -> StuckTenant | None:
     """Return the tenant whose hanging attempts leave the workers without a free slot, if there is one."""
-    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
-    if any(worker.leases < worker.slots for worker in workers):
-        return None
-    suspects = [suspect for suspect in find_suspects(tx, now, None, 0) if _fills_workers(suspect, workers)]
+    activity = CauseFinder(tx, now).activity
+    suspects = [suspect for suspect in find_suspects(tx, now, None, 0) if activity.is_filled_by(suspect.running)]
     return next(iter(confirm_stuck(tx, now, suspects)), None) if suspects else None
 
 
-def _fills_workers(suspect: Suspect, workers: Sequence[ListedWorker]) -> bool:
-    """Return whether the workers have no free slot, and the suspect's long-running attempts use most of the slots."""
-    slots = sum(worker.slots for worker in workers)
-    return 0 < slots < 2 * suspect.running and all(worker.leases >= worker.slots for worker in workers)
-
-
-def _confirm_reason(tx: Tx, now: int, suspect: Suspect, due: int) -> StuckReason | None:
+def _confirm_reason(finder: CauseFinder, suspect: Suspect, due: int) -> StuckReason | None:
     """Return the reason that a suspect is stuck, or None if it is only slow."""
     if suspect.reason is StuckReason.PAUSED:
         return suspect.reason
     if suspect.reason is StuckReason.RATE:
         return suspect.reason if due * suspect.interval_us >= _SLOW_DRAIN_US else None
-    usual_us = tx.rows(sql("failures_usual_duration"), (suspect.tenant, suspect.running_seq, _HISTORY))[0][0]
-    if now - suspect.started_at < 2 * (usual_us or 0):
-        return None
-    gate = gates.find(tx, now, Gate(GateKind.TENANT, suspect.tenant))
-    if gate is not None and load.is_gate_closed(gate, now):
-        return StuckReason.CONCURRENCY if gate.full and not gate.paused else None
-    return None if suspect.tenant == "default" else StuckReason.HANGING
+    view = finder.limits.get(Gate(GateKind.TENANT, suspect.tenant))
+    if codes := {cause.code for cause in finder.of_scope(view, suspect.tenant)} if view else None:
+        return StuckReason.CONCURRENCY if BlockerCode.CONCURRENCY in codes and BlockerCode.PAUSED not in codes else None
+    is_hanging = any(suspect.tenant in hang.tenants for hang in finder.hangs.values() if not hang.is_looping)
+    return StuckReason.HANGING if is_hanging and suspect.tenant != DEFAULT_TENANT else None
 
 
-def _could_start(
-    tx: Tx, now: int, suspect: Suspect, flow: _DueFlow, workers: Sequence[ListedWorker], reason: StuckReason
+def _has_no_other_cause(
+    finder: CauseFinder, suspect: Suspect, reason: StuckReason, overdue: Sequence[BacklogGroup]
 ) -> bool:
-    """Return whether a worker would run a flow's deliveries if the tenant itself were not blocked."""
-    serving = [worker for worker in workers if executor_of(flow.handler) in dict(worker.routes)]
-    # Busy workers explain the wait, unless the tenant's own attempts fill most of their slots.
-    if reason is StuckReason.HANGING and not _fills_workers(suspect, serving):
-        serving = [worker for worker in serving if worker.leases < worker.slots]
-    return bool(serving) and not any(
-        gate.kind != GateKind.TENANT.label and load.is_gate_closed(gate, now)
-        for gate in gates.gates_for_delivery(tx, now, flow.handler, flow.destination, suspect.tenant)
-    )
+    """Return whether the suspect fills the workers, or a worker would run its overdue work if it were not stuck."""
+    activity = finder.activity
+
+    def could_start(group: BacklogGroup) -> bool:
+        # Busy workers explain the wait, unless the tenant's own attempts fill most of their slots.
+        has_room = not activity.is_full(group) or activity.is_filled_by(suspect.running, group)
+        return finder.waits_only_for_tenant(group) and (has_room or reason is not StuckReason.HANGING)
+
+    return activity.is_filled_by(suspect.running) or any(map(could_start, overdue))
