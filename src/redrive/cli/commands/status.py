@@ -25,6 +25,8 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureReport, FailureState
+from redrive.insight.health.records import HealthReport
+from redrive.insight.status_report import read_status
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
@@ -70,10 +72,14 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if due:
         _print_due(session, session.operations.due())
         return 0
-    view = session.operations.status()
+    health: HealthReport | None
+    if session.api_client is None and session.selected_tenant is None:
+        view, failures, health = read_status(session.app().ledger, _LISTED_FAILURES)
+    else:
+        view = session.operations.status()
+        failures, health = _read_failures(session, view), read_health(session)
     retention = session.operations.retention()
     blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
-    failures, health = _read_failures(session, view), read_health(session)
     if health is None:
         explanation, is_healthy = _judge_earlier_server(session, view, blocks, failures)
     else:
