@@ -1057,7 +1057,6 @@ STATUS_STATEMENTS = {
     "routes_waiting": 1,
     "routes_aside": 1,
     "route_name": 1,
-    "route_due": 4,
     "route_waiting": 2,
 }
 

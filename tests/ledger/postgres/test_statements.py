@@ -263,7 +263,6 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "outstanding": ([7], {READY, ENDS}),
     "reap_ages": ([NOW, 100, 0], {ENDS, "delivery_pkey"}),
     "reap_leases": ([NOW, 100, 0], {ENDS}),
-    "route_due": ([7, 2, NOW, 100], {READY}),
     "route_name": ([7], {READY, "delivery_pkey"}),
     "route_waiting": ([7, 100], {READY}),
     "routes_waiting": ([100], {READY}),
@@ -350,7 +349,7 @@ def test_tenant_query_reads_few_expiring_rows_of_other_tenants(
     assert rows_by_index[ENDS] <= 100, rows_by_index
 
 
-STEADY = {"count_live", "count_newest", "count_ready", "leases", "route_due", "route_name", "route_waiting"}
+STEADY = {"count_live", "count_newest", "count_ready", "leases", "route_name", "route_waiting"}
 STEADY |= {"routes_waiting", "routes_aside", "hold_destination", "hold_destinations", "hold_pending"}
 STEADY |= {
     "events_among",

@@ -96,7 +96,7 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
         by_tenant[group.tenant].append(group)
     running_seqs = {suspect.tenant: suspect.running_seq for suspect in suspects if suspect.running}
     params = (json.dumps(running_seqs), _HISTORY)
-    usual_us = dict(tx.rows(sql("failures_usual_durations"), params)) if running_seqs else {}
+    usual_us: dict[str, int | None] = dict(tx.rows(sql("failures_usual_durations"), params)) if running_seqs else {}
     stuck = []
     for suspect in suspects:
         flows = by_tenant[suspect.tenant]

@@ -64,22 +64,6 @@ SELECT count(*) FROM (
   WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold + 0 = 3 AND route = ?1 LIMIT ?2
 )
 
--- name: route_due (postgres)
--- Due deliveries of one route and priority, up to a cap, and when the oldest became due.
--- $1 route $2 priority $3 now $4 cap
-SELECT count(*), min(available_at) FROM (
-  SELECT available_at FROM {schema}.delivery_state
-  WHERE disposition = 0 AND hold = 0 AND route = $1::bigint AND priority = $2::smallint AND available_at <= $3::bigint
-  ORDER BY available_at LIMIT $4::bigint
-) AS due
-
--- name: route_due (sqlite)
-SELECT count(*), min(available_at) FROM (
-  SELECT available_at FROM delivery_state INDEXED BY delivery_state_ready
-  WHERE disposition = 0 AND hold = 0 AND route = ?1 AND priority = ?2 AND available_at <= ?3
-  ORDER BY available_at LIMIT ?4
-)
-
 -- name: due (postgres)
 -- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
 -- route and priority, plus the due rows. Leases last at most an hour, so the index scan stops there.

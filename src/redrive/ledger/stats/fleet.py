@@ -149,16 +149,10 @@ def count_due(tx: Tx, now: int, *, recurring: bool = True) -> DueView:
 
 def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
     """Count the due deliveries whose (handler, payload version) pair is not in ``routes``."""
-    prefer_index_scans(tx, sort=False)
-    now = ledger_now(tx, now)
     route_ids = {compute_route_id(*route) for route in routes}
-    total = 0
-    for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,)):
-        for priority in range(4) if route not in route_ids else ():
-            if total > DUE_CAP:
-                break
-            total += tx.rows(sql("route_due"), (route, priority, now, DUE_CAP + 1 - total))[0][0]
-    return Count(min(total, DUE_CAP), total > DUE_CAP)
+    scan = throttled.scan_due(tx, ledger_now(tx, now), lambda route_id: route_id not in route_ids)
+    due = scan.total(scan.groups)
+    return Count(min(due.count, DUE_CAP), due.more or due.count > DUE_CAP)
 
 
 def count_throttled(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:

@@ -426,7 +426,7 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
     backlogged = [gate for gate in limited_gates if gate in groups][:_MAX_LIMITED_SCOPES]
     meter.load_arrivals([_EVERYTHING, *backlogged], meter.window_us)
     meter.names.load(backlogged)
-    loads = (meter.load(gate, scan.count(groups[gate])) for gate in backlogged)
+    loads = (meter.load(gate, scan.total(groups[gate])) for gate in backlogged)
     return [load for load in loads if load.over]
 
 

@@ -52,7 +52,7 @@ class DueScan(NamedTuple):
     is_partial: bool
     """Whether some flows were not read at all."""
 
-    def count(self, groups: Iterable[DueGroup]) -> Count:
+    def total(self, groups: Iterable[DueGroup]) -> Count:
         """Add up some of the groups."""
         groups = list(groups)
         return Count(sum(group.size for group in groups), self.is_partial or any(group.more for group in groups))
@@ -112,9 +112,9 @@ def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Route
 
     return DueWork(
         # Unread flows may be able to start, and an autoscaler must then start a worker.
-        free=Count(0) if Gate(GateKind.ALL) in closed else capped(scan.count(free), int(scan.is_partial)),
+        free=Count(0) if Gate(GateKind.ALL) in closed else capped(scan.total(free), int(scan.is_partial)),
         free_since=min((group.due_at for group in free), default=None),
-        gated=capped(scan.count(blocked)),
+        gated=capped(scan.total(blocked)),
         opens_at=None if opens_at == FOREVER else opens_at,
     )
 
