@@ -93,13 +93,17 @@ def test_overview_flags_long_waiting_work_and_paused_tenants(harness: LedgerHarn
     assert (situation.cause, situation.stuck.since_at, situation.stuck.reason.code) == (
         OverallStatus.WAITS,
         harness.now - 5 * MINUTE,
-        "not_starting",
+        "in_line",
     )
     Pausing(harness.ledger).pause(Gate(GateKind.TENANT, "acme"), reason="moving", actor="ada")
     for tenant in (None, "acme"):
         situation = get_situation(harness, tenant)
         assert situation.stuck is not None
-        assert (situation.cause, situation.stuck.reason.code) == (OverallStatus.WAITS, "paused")
+        assert (situation.cause, situation.stuck.reason.code, situation.stuck.reason.over) == (
+            OverallStatus.WAITS,
+            "paused",
+            "tenant acme",
+        )
     harness.cancel(waiting_job.seq)
     situation = get_situation(harness)
     assert (situation.cause, situation.stuck, [pause.name for pause in situation.pauses]) == (

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.domain.handlers import executor_of
 from redrive.insight.health.causes import OVERDUE_US
-from redrive.insight.health.records import HealthReport
+from redrive.insight.health.records import BlockerCode, HealthReport, WorkBlocker
 from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
@@ -33,9 +33,15 @@ def stuck_delivery_of(health: HealthReport) -> StuckDelivery | None:
     """Return the example of the first blocker that keeps deliveries waiting, other than by failing."""
     for blocker in health.blockers:
         if blocker.delivery and not blocker.code.is_failure:
-            reason = StateReason(blocker.code.reason_code, blocker.summary, blocker.since_at)
-            return StuckDelivery(blocker.delivery, blocker.since_at, reason)
+            return StuckDelivery(blocker.delivery, blocker.since_at, _as_reason(blocker))
     return None
+
+
+def _as_reason(blocker: WorkBlocker) -> StateReason:
+    if blocker.code is BlockerCode.NOT_STARTING:
+        return StateReason("in_line", blocker.summary, blocker.since_at)
+    over = {"all": "everything", "destination": blocker.name}.get(blocker.scope, f"{blocker.scope} {blocker.name}")
+    return StateReason(blocker.code.reason_code, blocker.summary, blocker.since_at, over=over)
 
 
 def find_stuck_delivery(
