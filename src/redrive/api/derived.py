@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import MISSING, field, make_dataclass
 from datetime import timedelta
+from functools import cache
 from operator import attrgetter
 from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
@@ -21,8 +22,7 @@ from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute, service_route
-from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, paginate
-from redrive.api.routes.redrives import Pace
+from redrive.api.routes.pagination import EmptyRequest, Pace, PageParams, Reason, WhyNot, paginate
 from redrive.api.routes.work import Time
 from redrive.auth.tokens import Tokens
 from redrive.cleanup.sweeps import Sweeps
@@ -88,10 +88,17 @@ _HINT_OVERRIDES: Final[Mapping[Any, Any]] = {
 
 def derived_routes() -> Iterator[ApiRoute]:
     """Yield a route for each service method that declares an endpoint."""
-    for attribute, service in SERVICES.items():
-        for method in operations_of(service):
-            if (endpoint := declaration_of(method).endpoint) is not None:
-                yield service_route(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
+    yield from _build_routes()
+
+
+@cache
+def _build_routes() -> tuple[ApiRoute, ...]:
+    return tuple(
+        service_route(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
+        for attribute, service in SERVICES.items()
+        for method in operations_of(service)
+        if (endpoint := declaration_of(method).endpoint) is not None
+    )
 
 
 def _build_view(attribute: str, method: Callable[..., Any], endpoint: RouteDeclaration) -> Callable[[Caller, Any], Any]:

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import field, fields, make_dataclass
 from functools import cache, wraps
-from importlib import import_module
 from typing import Any, Final, TypeVar
 
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation
 from redrive.api.authorization import Caller
+from redrive.api.derived import derived_routes
 from redrive.api.settings import apply_update, locate_setting_errors
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
@@ -92,8 +92,7 @@ def released_names(module: str) -> Callable[[str], Any]:
 
 
 def _find_route(name: str) -> Any:
-    # Resolved by name on first use, like the other released aliases. The router imports the modules that import this.
-    return next(route for route in import_module("redrive.api.router").routes() if route.name == name)
+    return next(route for route in derived_routes() if route.name == name)
 
 
 def _with_tuple(view: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:

@@ -7,13 +7,12 @@ from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
 from redrive.api.legacy import released_names
-from redrive.api.requests import FieldFormat, field_doc, read_text
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import service_route
 from redrive.api.routes.dead_letters import DeadLetterFilterParams, selection
-from redrive.api.routes.pagination import After, EmptyRequest, Limit, Reason, check_match
+from redrive.api.routes.pagination import After, EmptyRequest, Limit, Pace, Reason, check_match
 from redrive.domain.etags import threshold_etag
-from redrive.domain.gates import Rate
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
@@ -23,11 +22,6 @@ from redrive.recovery.plans import DEFAULT_RATE, Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.resend import Resend
 
-Pace = Annotated[
-    Rate,
-    FieldFormat({"type": "string"}, lambda value, param, caller: Rate.parse(read_text(value, param, caller))),
-    field_doc("Replay rate, such as `10/s` or `100/min`."),
-]
 Canary = Annotated[
     int, field_doc("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
 ]

@@ -8,8 +8,8 @@ from typing import Annotated, Final
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import field_doc
 from redrive.api.route import service_route
-from redrive.api.routes.pagination import Past, Reason, TenantFilter
-from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, Unpaused, verify_preview
+from redrive.api.routes.pagination import Pace, Past, Reason, TenantFilter
+from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, StartNow, Unpaused, verify_preview
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.ledger.tables.redrives import RedriveView
