@@ -282,6 +282,12 @@ class Settings:
         default_text="2000, or 0 if slots is set",
         worker="webhook_slots",
     )
+    prefetch: bool = setting(
+        False,
+        types.BOOLEAN,
+        "Lease short jobs just before a slot is free. If the worker is killed, each prefetched job loses an attempt.",
+        worker="prefetch",
+    )
     default_retention: RetentionRules | None = setting(
         None,
         types.RETENTION,

@@ -159,6 +159,10 @@ class ClaimResult(NamedTuple):
     """Sequence numbers of the leases whose end may free a concurrency permit for parked deliveries."""
     unpark_at: int | None = None
     """The earliest time at which a limit may allow parked deliveries to start."""
+    refused: bool = False
+    """Whether a prefetching claim changed nothing, because it would have included work that must not wait."""
+    recovered: bool = False
+    """Whether these are the leases of an earlier claim, whose response was lost."""
 
     @property
     def needs_recheck(self) -> bool:
@@ -175,6 +179,13 @@ class LaneDemand(NamedTuple):
     fresh: int
     retry: int = 0
     redrive: int = 0
+
+
+class Prefetch(NamedTuple):
+    """Marks a claim whose deliveries may have to wait for a slot."""
+
+    webhook_room: int | None = None
+    """The number of webhooks that can start at once in slots of their own, or None if they share those of jobs."""
 
 
 Granted = Callable[[Sequence[Lease]], None]
@@ -238,12 +249,16 @@ class WorkLedger(Protocol):
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Lease due deliveries that match a (handler, payload version) in ``routes``, counting an attempt for each.
 
         Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
         deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs. The pair
         (``HANDLER/tenant``, tenant) excludes all of a tenant's deliveries for that handler.
+
+        With ``prefetch``, the claim is ``refused`` unless all of its deliveries may be prefetched. A refused claim
+        leases nothing, and does not advance the round robin.
 
         Raises:
             Unregistered: The worker must register again. Nothing was claimed.
@@ -355,6 +370,7 @@ class Mechanism(Protocol):
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Claim up to the requested number of leases. See :meth:`WorkLedger.claim`."""
         ...

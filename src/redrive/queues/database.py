@@ -12,7 +12,7 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from redrive.domain.ports import ClaimResult, Granted, LaneDemand, NextDue, WorkLedger, ignore_grant
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, NextDue, Prefetch, WorkLedger, ignore_grant
 
 _MIN_POLL_S: Final = 0.002
 _MAX_POLL_S: Final = 0.025
@@ -74,6 +74,7 @@ class DatabaseMechanism:
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns.
 
@@ -84,7 +85,9 @@ class DatabaseMechanism:
         self._solo = solo
         self._stamp = self._ledger.stamp()
         requested_at = self._ledger.estimate()
-        claimed = await self._ledger.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
+        claimed = await self._ledger.claim(
+            worker, routes, wants, lease_us, solo=solo, without=without, granted=granted, prefetch=prefetch
+        )
         if claimed.leases:
             self._last_leased_at = requested_at
         # ``look_at`` is when more work becomes claimable. After a long wait, jitter spreads out the workers.

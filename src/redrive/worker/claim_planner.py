@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -10,9 +11,10 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, runs_user_code
 from redrive.domain.pools import handler_of
-from redrive.domain.ports import ClaimResult
+from redrive.domain.ports import ClaimResult, Prefetch
 from redrive.worker.batch_size import BatchSize
 from redrive.worker.overflow import OverflowRoom, overflow_room
+from redrive.worker.prefetch import Prefetcher
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import Siblings
 from redrive.worker.slots import Slots
@@ -43,6 +45,8 @@ class ClaimPlan(NamedTuple):
     """Everything that was left out for lack of room: ``excluded``, all jobs or all webhooks."""
     partial: bool = False
     """Whether work that could start was left out. If so, a short result does not mean that the queue is empty."""
+    prefetch: Prefetch | None = None
+    """Set if the claim may exceed the free slots."""
 
     @property
     def omits_jobs(self) -> bool:
@@ -56,6 +60,8 @@ class ClaimPlanner:
     One claim normally covers jobs and webhooks, and is no larger than the least room among the job slots and the
     destinations. Those without room are left out. Under a backlog, a claim that was small is followed by a *bulk*
     claim, which also leaves out those with little room, so that they do not slow the rest.
+
+    The exception is a prefetching claim, which the ``prefetch`` setting allows during a backlog of short jobs.
     """
 
     def __init__(self, slots: Slots, routes: Routes, settings: WorkerSettings, siblings: Siblings | None) -> None:
@@ -75,7 +81,10 @@ class ClaimPlanner:
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._max_size = max(SMALL_CLAIM, settings.slots // 2)
         self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
+        self.prefetcher = Prefetcher(slots, settings.slots)
+        """Holds the prefetched jobs. Without the ``prefetch`` setting it observes nothing, so its target stays 0."""
         self._last_plan = ClaimPlan(0, ())
+        self._sent_at = 0.0
         self._was_full = False
         """Whether the last claim was full, meaning that it may have left due work behind."""
         self._last_full_claim_at = 0.0
@@ -96,6 +105,11 @@ class ClaimPlanner:
         """Whether to pause before the next claim, because a failing backlog competes with other tenants."""
         return self._batch_size is not None and self._batch_size.should_pause
 
+    @property
+    def is_prefetching(self) -> bool:
+        """Whether the next claim may exceed the free slots."""
+        return self.prefetcher.target > 0 and not self.should_pace and self._sibling_room() > 0
+
     def routes(self) -> Routes:
         """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
         return self._within_limits(self._routes)
@@ -106,6 +120,9 @@ class ClaimPlanner:
         If a backlog leaves room for only a small claim, try a larger *bulk* claim, which also omits the jobs and
         destinations that have few free slots.
         """
+        if self.is_prefetching:
+            self.is_pausing = False
+            return self._plan_prefetch()
         plan = self._plan(starting_count, bulk=False)
         # If the last full claim has just filled some slots, wait briefly for them before looking for other work.
         self.is_pausing = (
@@ -131,12 +148,16 @@ class ClaimPlanner:
 
     def sent(self, plan: ClaimPlan) -> None:
         """Record that a claim was sent."""
-        self._last_plan = plan
+        self._last_plan, self._sent_at = plan, time.monotonic()
         self.new_room.clear()
 
     def received(self, claimed: ClaimResult) -> bool:
         """Record the result of the last claim, and return whether more work may be due."""
         is_more_due = len(claimed.leases) == self._last_plan.size or claimed.more
+        if self._settings.prefetch:
+            self.prefetcher.observe_claim(claimed, time.monotonic() - self._sent_at, is_more_due=is_more_due)
+        if claimed.refused:
+            return True
         self._scanned_flows = self._scanned_flows + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0
         if self._scanned_flows > len(self._last_plan.excluded) >= _FLOWS_PER_SEARCH:
             # The ledger scans a limited number of per-destination queues (flows) per claim. With this many excluded
@@ -178,7 +199,7 @@ class ClaimPlanner:
         else:
             webhook_capacity, excluded = self._slots.webhooks.room(bulk=bulk)
         routes, omitted = self.routes(), set(excluded)
-        size_limits = [self._max_size if self._batch_size is None else self._batch_size.limit]
+        size_limits = [self._size_limit()]
         if job_capacity > (webhook_capacity // 2 if bulk else 0):
             size_limits.append(job_capacity)
         elif not (bulk or starting_count) and (overflow := self._overflow_room()):
@@ -199,6 +220,21 @@ class ClaimPlanner:
         size = min(size_limits) if _JOBS in omitted else self._within_cleanup_limit(min(size_limits))
         return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
 
+    def _plan_prefetch(self) -> ClaimPlan | None:
+        """Plan a claim that fills the free slots and replenishes the prefetched jobs. None means wait."""
+        size = min(self.prefetcher.claim_size(), self._size_limit(), self._sibling_room())
+        if size <= 0:
+            return None
+        if self._slots.webhooks is None:
+            return ClaimPlan(size, self.routes(), prefetch=Prefetch())
+        room, excluded = self._slots.webhooks.room(bulk=False)
+        routes = [route for route in self.routes() if route[0] != WEBHOOK or room > 0]
+        omitted = frozenset(excluded if room > 0 else [_WEBHOOKS])
+        return ClaimPlan(size, routes, excluded, omitted, prefetch=Prefetch(room))
+
+    def _size_limit(self) -> int:
+        return self._max_size if self._batch_size is None else self._batch_size.limit
+
     def _overflow_room(self) -> OverflowRoom | None:
         """Return the room for other jobs, if long attempts fill the regular slots and an overflow slot is free."""
         slots, settings = self._slots, self._settings
@@ -214,9 +250,11 @@ class ClaimPlanner:
 
     def _job_capacity(self) -> int:
         """Return how many jobs can start: the free slots, or fewer if other worker processes are less busy."""
-        if self._siblings is None:
-            return self._slots.free
-        return min(self._slots.free, self._siblings.room(self._slots.jobs))
+        return min(self._slots.free, self._sibling_room())
+
+    def _sibling_room(self) -> int:
+        """Return how many jobs this process may claim before it must leave them to less busy ones."""
+        return sys.maxsize if self._siblings is None else self._siblings.room(self._slots.jobs + self.prefetcher.count)
 
     def _within_limits(self, routes: Routes) -> Routes:
         """Drop the handlers (``routes``) that are at their limit of cleanup slots or stuck attempts."""

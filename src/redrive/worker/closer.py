@@ -18,6 +18,9 @@ from redrive.errors import LedgerCorrupt, LedgerError
 from redrive.process.failpoint import hit
 
 MAX_BATCH: Final = 1000
+LINGER_S: Final = 0.01
+"""Seconds for which a prefetching worker collects outcomes, unless it already has ``_SMALL_BATCH`` of them."""
+_SMALL_BATCH: Final = 32
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_LAST_S: Final = 5.0
 _SHUTDOWN_RETRY_S: Final = 0.1
@@ -81,6 +84,8 @@ class OutcomeWriter:
         self._all_recorded = asyncio.Event()
         self._all_recorded.set()
         self.healthy = True
+        self.lingers = False
+        """Whether to wait ``LINGER_S`` for more outcomes before recording a small batch."""
         self.hint_always = False
         """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
         self.limited_seqs: set[int] = set()
@@ -134,8 +139,7 @@ class OutcomeWriter:
         """Write queued outcomes in batches, retrying with backoff while the ledger is unavailable."""
         delay_s = _RETRY_FIRST_S
         while True:
-            await self._wake.wait()
-            batch = self._pending[:MAX_BATCH]
+            batch = await self._next_batch()
             try:
                 postponed = await self._close(batch)
             except LedgerError as exc:
@@ -170,6 +174,12 @@ class OutcomeWriter:
                 self._wake.clear()
                 if not self._postponed:
                     self._all_recorded.set()
+
+    async def _next_batch(self) -> list[AttemptCompletion]:
+        await self._wake.wait()
+        if self.lingers and len(self._pending) < _SMALL_BATCH:
+            await asyncio.sleep(LINGER_S)
+        return self._pending[:MAX_BATCH]
 
     async def _pause(self, seconds: float) -> None:
         if self._shutting_down.is_set():

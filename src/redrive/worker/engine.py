@@ -26,7 +26,7 @@ from redrive.ledger.base import Ledger
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
-from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
+from redrive.worker.claim_planner import PAUSE_S, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.drain import FINAL_FLUSH_TIMEOUT_S as FINAL_FLUSH_TIMEOUT_S
 from redrive.worker.drain import drain
@@ -67,6 +67,8 @@ class _PendingClaim(NamedTuple):
 
 class Worker:
     """A worker that claims only as many deliveries as it has slots for, so that each can start immediately.
+
+    With the ``prefetch`` setting, it also leases short jobs just ahead of its slots: see :class:`Prefetcher`.
 
     Args:
         random: Returns a float in [0, 1) for retry jitter.
@@ -163,6 +165,9 @@ class Worker:
             webhooks=WebhookSlots(webhook_slots, settings.slots) if webhook_slots else None,
         )
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
+        self._prefetcher = self._planner.prefetcher
+        self._has_unconfirmed_prefetch = False
+        """Whether a prefetching claim has failed since the last response, and so may have left leases to recover."""
         self.tally = self._slots.statistics
         self._stopping = asyncio.Event()
         self._attempts_started = asyncio.Event()
@@ -224,6 +229,7 @@ class Worker:
     def stop(self) -> None:
         """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
         self._stopping.set()
+        self._prefetcher.return_all()
         if self._claim_task is not None:
             self._claim_task.cancel()  # it may be waiting for the ledger
 
@@ -348,10 +354,10 @@ class Worker:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = self._claim_failures
         while not self._stopping.is_set():
-            if self.is_recycling and self._pending_claim is None:
+            if self.is_recycling:
                 await exit_condition.wait_until_finished()
                 return
-            request = self._pending_claim or await self._request_claim()
+            request = await self._request_claim()
             if request is None:
                 continue
             leases: Sequence[Lease] = ()
@@ -362,11 +368,10 @@ class Worker:
                 leases = claimed.leases
                 self._process_claim_result(claimed)
                 is_more_due = self._planner.received(claimed)
-                if is_more_due:
-                    self._prefetch_claim(len(leases))
                 earlier_webhooks = self._slots.in_webhook_slots
-                self._start_leases(leases)
-                if is_more_due and self._pending_claim is None:
+                self._start_leases(claimed, request.plan)
+                is_prefetching = self._outcome_writer.lingers = self._planner.is_prefetching
+                if is_more_due and not is_prefetching:
                     if self._planner.should_pace:
                         await self._pace()
                     # Give the new attempts a moment to finish, so that the next claim is a full batch.
@@ -379,8 +384,8 @@ class Worker:
                         await asyncio.sleep(0)  # start the handlers before the query for the next due time
                     await self._wait_for_work(request.plan, exit_condition.poll_timeout_s())
             except Exception as exc:
-                if self._pending_claim is request:
-                    self._pending_claim = None
+                self._pending_claim = None
+                self._prefetcher.return_all()
                 self._slots.requeue(leases)
                 await run_unless_stopped(self._stopping, asyncio.sleep(failures.record_failure(exc)))
             else:
@@ -452,19 +457,6 @@ class Worker:
             )
             self._siblings.publish(self._slots.jobs if can_claim else None)
 
-    def _prefetch_claim(self, starting_count: int) -> None:
-        """Request more deliveries early, so that the request overlaps with running those that were just claimed.
-
-        ``starting_count`` is the number of claimed deliveries that are about to start.
-        """
-        if self._exclusive_attempts.is_next or self._stopping.is_set():
-            return
-        if self._slots.webhooks is not None:
-            return  # a destination's room is known only once its deliveries have started
-        plan = self._plan_claim(starting_count)
-        if plan is not None and not plan.omitted and plan.size >= min(SMALL_CLAIM, self._settings.slots):
-            self._send_claim(plan)
-
     def _send_claim(self, plan: ClaimPlan) -> _PendingClaim:
         self._planner.sent(plan)
         self._new_work.clear()
@@ -480,12 +472,16 @@ class Worker:
         is_blocked = self._exclusive_attempts.observe_claim(claimed) and not claimed.leases
         self._blocked_claim = claimed if is_blocked else None
 
-    def _start_leases(self, leases: Sequence[Lease]) -> None:
-        if self._stopping.is_set():
+    def _start_leases(self, claimed: ClaimResult, plan: ClaimPlan) -> None:
+        """Start a claim's deliveries or leave them to the prefetcher. Requeue those that can have no slot."""
+        leases, is_prefetch = claimed.leases, plan.prefetch is not None
+        may_exceed_plan = claimed.recovered and self._has_unconfirmed_prefetch
+        self._has_unconfirmed_prefetch = False
+        if self._stopping.is_set() or may_exceed_plan or (is_prefetch and self.is_recycling):
             self._slots.requeue(leases)
         elif leases:
             self.burst.reset_idle_timer()
-            self._slots.start_all(leases)
+            (self._prefetcher.add if is_prefetch else self._slots.start_all)(leases)
             self._attempts_started.set()
             self._publish_load()
 
@@ -500,6 +496,10 @@ class Worker:
         self._planner.released(lease)
         if self._recycler is not None:
             self._recycler.attempt_ended(lease.handler)
+            if self._recycler.is_due:
+                self._prefetcher.return_all()
+        if self._settings.prefetch and not self._is_isolated_child:
+            self._prefetcher.attempt_ended(lease, duration_s)
         if lease.handler == CLEANUP:
             self._mechanism.hint()  # partitions may have been excluded from the last claim
 
@@ -513,16 +513,13 @@ class Worker:
             self.burst.reset_idle_timer()
             self._mechanism.hint()
 
-    def _plan_claim(self, starting_count: int = 0) -> ClaimPlan | None:
-        """Plan the next claim, given that ``starting_count`` deliveries are about to start.
-
-        Return None if the worker has no room, or while unrecorded outcomes are backing up.
-        """
+    def _plan_claim(self) -> ClaimPlan | None:
+        """Plan the next claim. Return None if the worker has no room, or while unrecorded outcomes are backing up."""
         if self.is_recycling:
             return None
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
-        outcome_writer, slots = self._outcome_writer, self._settings.slots
+        outcome_writer, starting_count = self._outcome_writer, self._prefetcher.count
         # A delivery that must run alone is claimed by itself, once the other attempts have ended.
         if self._exclusive_attempts.is_active:
             # An attempt that is stuck or has lost its lease may run for ever.
@@ -536,7 +533,7 @@ class Worker:
                 return ClaimPlan(1, routes) if can_claim else None
         if self._is_isolated_child and outcome_writer.backlog:
             return None  # a crash in the next attempt must not lose the previous outcome
-        if outcome_writer.backlog > 2 * slots or not outcome_writer.healthy:
+        if outcome_writer.backlog > 2 * (self._settings.slots + self._prefetcher.target) or not outcome_writer.healthy:
             return None
         return self._planner.plan(starting_count)
 
@@ -586,14 +583,18 @@ class Worker:
                 solo=is_isolated,
                 without=plan.excluded,
                 granted=on_granted,
+                prefetch=plan.prefetch,
             )
         except Unregistered:
             await self._registration.renew(worker)
             return ClaimResult([], [], more=True)
         except Exception:
+            self._has_unconfirmed_prefetch |= plan.prefetch is not None
+            self._prefetcher.pause()
+            self._prefetcher.return_all()
             self._slots.discard_unstarted()
             raise
-        if not (is_isolated or claim.leases or claim.more):
+        if claim.refused or not (is_isolated or claim.leases or claim.more):
             self._lanes.refund(lane_demand)
         return claim
 

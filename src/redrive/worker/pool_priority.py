@@ -87,6 +87,9 @@ class PoolPriority:
     def observe(self, plan: ClaimPlan, claimed: ClaimResult) -> ClaimResult:
         """Record the result of a plan from :meth:`narrow`. A narrowed claim always reports that more may be due."""
         turn, is_full = self._turn, len(claimed.leases) >= plan.size
+        if claimed.refused:
+            self._turns.extendleft([] if turn is None else [turn])
+            return claimed
         if turn is None:
             if self._includes_a_pool(plan):
                 self._has_backlog = is_full and any(lease.options and not lease.event_id for lease in claimed.leases)
@@ -138,7 +141,8 @@ class PoolPriority:
             return plan._replace(routes=[route for route, level in levels if not level or level.pool not in self._due])
         priorities = {route: level.priority for route, level in levels if level and level.pool == turn.pool}
         if turn.step is _Step.HIGHEST:
-            return ClaimPlan(plan.size, [route for route in priorities if priorities[route] <= turn.priority])
+            routes = [route for route in priorities if priorities[route] <= turn.priority]
+            return ClaimPlan(plan.size, routes, prefetch=plan.prefetch)
         if time.monotonic() < self._tenant_check_at.get(turn, 0.0):
             return plan._replace(routes=())
         higher = [route for route in priorities if priorities[route] < turn.priority]
@@ -151,7 +155,7 @@ class PoolPriority:
             self._tenant_check_at[turn] = time.monotonic() + _RECHECK_S
             return plan._replace(routes=())
         excluded = [(f"{handler}/tenant", tenant) for handler in set(map(handler_of, routes)) for tenant in tenants]
-        return ClaimPlan(plan.size, routes, excluded)
+        return ClaimPlan(plan.size, routes, excluded, prefetch=plan.prefetch)
 
 
 def _outranking_tenants(tx: Tx, now: int, higher: Sequence[Route], lower: Sequence[Route]) -> set[str]:

@@ -65,6 +65,8 @@ class WorkerSettings:
             default. Only ``redrive worker`` replaces the worker process itself.
         max_memory: Resident memory in bytes above which a worker process or isolated child is replaced, once its
             running jobs have finished. No limit by default.
+        prefetch: Lease short jobs up to 0.25 s before a slot is free for them, which keeps the slots busy during a
+            backlog. If the worker is killed, each prefetched job loses an attempt. Off by default.
 
     Raises:
         ConfigError: A value is out of range.
@@ -88,6 +90,7 @@ class WorkerSettings:
     pools: tuple[str, ...]
     max_jobs: int | None
     max_memory: int | None
+    prefetch: bool
 
     def __init__(
         self,
@@ -110,6 +113,7 @@ class WorkerSettings:
         pools: Sequence[str] = (),
         max_jobs: int | None = None,
         max_memory: int | None = None,
+        prefetch: bool = False,
     ) -> None:
         set_field = object.__setattr__  # the dataclass is frozen
         set_field(self, "slots", slots)
@@ -127,6 +131,8 @@ class WorkerSettings:
         set_field(self, "webhook_slots", webhook_slots)
         set_field(self, "max_jobs", max_jobs)
         set_field(self, "max_memory", max_memory)
+        require_type(prefetch, bool, "prefetch")
+        set_field(self, "prefetch", prefetch)
         set_field(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
         for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
             pattern_list = (patterns,) if isinstance(patterns, str) else patterns

@@ -172,7 +172,7 @@ class Slots:
         loop = asyncio.get_running_loop()
         started: list[RunningAttempt] = []
         try:
-            for lease in _smallest_tenants_first(leases):
+            for lease in smallest_tenants_first(leases):
                 key = lease_key(lease)
                 entry = self._granted[key]
                 if key in self.running:
@@ -348,7 +348,7 @@ class Slots:
                 self._finish(other_entry, THROTTLED, 0)
 
 
-def _smallest_tenants_first(leases: Sequence[Lease]) -> Sequence[Lease]:
+def smallest_tenants_first(leases: Sequence[Lease]) -> Sequence[Lease]:
     """Order a batch so that a tenant with few deliveries does not wait for another's backlog to start."""
     counts = Counter(lease.tenant for lease in leases)
     return sorted(leases, key=lambda lease: counts[lease.tenant]) if 1 < len(counts) < len(leases) else leases

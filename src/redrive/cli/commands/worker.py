@@ -32,6 +32,7 @@ _WORKER_SETTINGS: Final = (
     "mechanism",
     "slots",
     "webhook_slots",
+    "prefetch",
     "lease",
     "reap",
     "poll",
@@ -329,7 +330,7 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
         f"{opening.redact_url(app.url)} ({app.environment}), {pools}handlers {handlers}, {destinations_text}, "
-        f"{plural(settings.slots, 'slot')}{describe_slots(settings)}, "
+        f"{plural(settings.slots, 'slot')}{describe_slots(settings)}, {'prefetch, ' * settings.prefetch}"
         f"lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_from_rows
 from redrive.domain.outcome import SUCCESS
-from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, ignore_grant
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, Prefetch, RenewalResult, Unregistered, ignore_grant
 from redrive.errors import LedgerUnavailable, RedriveError
 from redrive.ledger.lifecycle import failure_batches, turns
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
@@ -100,6 +100,7 @@ class HotPath:
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Lease due deliveries to a worker for the (handler, payload version) pairs in ``routes``, in one statement.
 
@@ -114,6 +115,7 @@ class HotPath:
         route_ids = [identity.compute_route_id(*route) for route in ordered_routes]
         exclusions = json.dumps(without) if without else None
         name = workers.name_of(worker)
+        statement = sql("reserve" if prefetch is None else "reserve_prefetch")
 
         def claim(conn: psycopg.Connection[Any], is_retry: bool) -> ClaimResult:
             may_have_committed = is_retry or worker in self._unconfirmed_claims
@@ -136,13 +138,16 @@ class HotPath:
                 self._due_from(route_ids, position),
                 exclusions,
                 name,
+                *(prefetch or ()),
             )
-            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql("reserve"), params))
+            rows = self._statement(conn, "reserve", lambda tx: tx.rows(statement, params))
             self._unconfirmed_claims.discard(worker)
             if not rows:
                 raise Unregistered
             # Leases recovered after a lost response have no trailing info row.
             info = read(rows.pop()[-1]) if rows[-1][0] is None else None
+            if info is not None and info.get("refused"):
+                return ClaimResult([], [], more=True, refused=True)
             if rows:
                 # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
                 self._last_started_at[name or worker] = newest = max(since, *map(_STARTED_AT, rows))
@@ -152,7 +157,7 @@ class HotPath:
             rotation.round_robin.record_served(ordered_routes, wants, leases)
             wait_times = [row[11] - row[23] for row in rows]  # started_at - available_at
             if info is None:
-                return ClaimResult(leases, wait_times, more=True)
+                return ClaimResult(leases, wait_times, more=True, recovered=True)
             rotation.save_positions(info)
             has_more, next_poll_at = rotation.should_claim_again(info, len(leases))
             claimed = ClaimResult(

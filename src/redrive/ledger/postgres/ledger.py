@@ -20,6 +20,7 @@ from redrive.domain.ports import (
     HandlerDefaults,
     LaneDemand,
     NextDue,
+    Prefetch,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -346,13 +347,16 @@ class PostgresLedger:
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Lease due deliveries that match a (handler, payload version) in ``routes``.
 
         ``solo`` selects only deliveries that need an isolated process, and ``without`` excludes (handler, destination)
         pairs. ``granted`` receives the leases as soon as they are granted, from any thread.
         """
-        return await self._hot_path.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
+        return await self._hot_path.claim(
+            worker, routes, wants, lease_us, solo=solo, without=without, granted=granted, prefetch=prefetch
+        )
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
         """Record worker statistics, update circuit breakers, and return destinations whose breaker is not closed."""

@@ -13,7 +13,7 @@ import json
 import math
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from redrive.domain import gates
@@ -69,10 +69,24 @@ class SqliteRotation:
     """The flow served last, by route, lane and share. Only tenants with several flows have an entry."""
     walks: dict[Line, _TenantScan] = field(default_factory=dict)
     rota: RoundRobin = field(default_factory=RoundRobin)
+    _saved: tuple[dict[Line, tuple[int, int]], dict[Line, _TenantScan]] = field(default_factory=lambda: ({}, {}))
+    _saved_flows: dict[tuple[int, int, int], int] = field(default_factory=dict)
+    """``at`` and ``walks`` at the last checkpoint, and the earlier value of each entry of ``flows`` changed since."""
+
+    def checkpoint(self) -> None:
+        """Save the position for :meth:`rewind`."""
+        self._saved = dict(self.at), {line: replace(scan) for line, scan in self.walks.items()}
+        self._saved_flows = {}
+
+    def rewind(self) -> None:
+        """Return to the last checkpoint, so that the tenants and flows selected since keep their turns."""
+        self.at, self.walks = self._saved
+        self.flows.update(self._saved_flows)
 
     def remember(self, line: Line, share: int, flow: int) -> None:
         """Record which of a tenant's queues (``flow``) was served last, in a bounded LRU cache."""
         key = (*line, share)
+        self._saved_flows.setdefault(key, self.flows.get(key, -1))
         self.flows[key] = flow
         self.flows.move_to_end(key)
         if len(self.flows) > MAX_CURSORS:

@@ -73,6 +73,11 @@ class ClaimLimits:
         """The kind of route-wide scope (global or handler) that is blocked, if any."""
         self.next_check_at: int | None = None
 
+    @property
+    def limited_seqs(self) -> set[int]:
+        """The selected deliveries that count against a limit."""
+        return {seq for seq, _ in self._selected}
+
     def gates_for(self, seqs: Sequence[int]) -> list[list[GateRow]]:
         """Return the limit scopes of each delivery, with their remaining capacity computed."""
         scopes: list[list[GateRow]] = [[] for _ in seqs]

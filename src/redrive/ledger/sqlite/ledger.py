@@ -25,6 +25,7 @@ from redrive.domain.ports import (
     HandlerDefaults,
     LaneDemand,
     NextDue,
+    Prefetch,
     ReapResult,
     RenewalResult,
     ignore_grant,
@@ -291,6 +292,7 @@ class SqliteLedger:
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
+        prefetch: Prefetch | None = None,
     ) -> ClaimResult:
         """Lease a batch of due deliveries to a worker, serving its handler versions (``routes``) in turn.
 
@@ -307,7 +309,7 @@ class SqliteLedger:
         def operation(tx: RawTx, now: int) -> ClaimResult:
             workers.require_registered(tx, worker)
             claimed = reservations.reserve(
-                tx, now, worker, route_ids, wants, lease_us, rotation, solo=solo, without=without
+                tx, now, worker, route_ids, wants, lease_us, rotation, solo=solo, without=without, prefetch=prefetch
             )
             rotation.rota.record_served(order, wants, claimed.leases)
             granted(claimed.leases)

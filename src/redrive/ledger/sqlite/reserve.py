@@ -9,7 +9,8 @@ from itertools import accumulate, repeat
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, leases_from_rows
-from redrive.domain.ports import ClaimResult, LaneDemand
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.ports import ClaimResult, LaneDemand, Prefetch
 from redrive.ledger.sqlite.fair import FairSelection, SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
@@ -30,12 +31,14 @@ def reserve(
     *,
     solo: bool,
     without: Sequence[tuple[str, str]] = (),
+    prefetch: Prefetch | None = None,
 ) -> ClaimResult:
     """Lease up to ``wants`` due deliveries, trying handler versions (``routes``) in order and tenants fairly.
 
     ``turns`` is the worker's round-robin position. ``solo`` selects only deliveries that need an isolated process, and
     ``without`` excludes (handler, destination) pairs. Probes are leases that test a half-open circuit breaker.
     """
+    turns.checkpoint()
     while True:
         choice = FairSelection(tx, now, turns, wants.fresh if solo else sum(wants), without)
         if solo:
@@ -49,6 +52,9 @@ def reserve(
             if len(choice.seqs) == 1:
                 raise
             wants = LaneDemand((len(choice.seqs) + 1) // 2)
+    if prefetch is not None and not _may_prefetch(tx, leases, choice.limits.limited_seqs, prefetch):
+        turns.rewind()
+        return ClaimResult([], [], more=True, refused=True)
     probes: frozenset[int] = frozenset()
     if leases:
         updated_count = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))
@@ -67,6 +73,14 @@ def reserve(
         closed=choice.limits.closed,
         full=choice.limits.full,
     )
+
+
+def _may_prefetch(tx: RawTx, leases: Sequence[Lease], limited_seqs: set[int], prefetch: Prefetch) -> bool:
+    """Return whether each delivery may wait for a slot, or is a webhook for which the worker has room."""
+    seqs = [lease.seq for lease in leases if lease.handler != WEBHOOK or prefetch.webhook_room is None]
+    if len(leases) - len(seqs) > (prefetch.webhook_room or 0) or not limited_seqs.isdisjoint(seqs):
+        return False
+    return not seqs or tx.rows(sql("prefetchable_count"), (json.dumps(seqs), leases[0].leased_until)) == [(len(seqs),)]
 
 
 def _read_leases(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) -> tuple[list[Lease], list[int]]:
