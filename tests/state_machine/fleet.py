@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from tests.state_machine.system import HANDLERS, LEASE_S, SteppedWorker
 
@@ -13,7 +14,7 @@ from redrive.domain.delivery import AttemptCompletion, Lease
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import Outcome
 from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, route_name
-from redrive.domain.ports import LaneDemand
+from redrive.domain.ports import ClaimResult, LaneDemand, Prefetch
 from redrive.domain.units import SECOND
 from redrive.ledger.maintenance.breaker_probes import choose_probes
 from redrive.process.shared_loop import run_in_shared_loop
@@ -63,13 +64,16 @@ class Fleet(SteppedWorker):
             return []
         leases = []
         for solo in (False, True):
-            claim = await self.ledger.claim(member.number, member.routes, demand, LEASE_S * SECOND, solo=solo)
+            claim = await self._claim(member, demand, solo=solo)
             member.statistics.record_claim(claim)
             leases += claim.leases
             if not claim.solo:
                 break
         self._owners |= {(lease.seq, lease.fence): member for lease in leases}
         return sorted(leases, key=lambda lease: lease.seq)
+
+    async def _claim(self, member: Member, demand: LaneDemand, **options: Any) -> ClaimResult:
+        return await self.ledger.claim(member.number, member.routes, demand, LEASE_S * SECOND, **options)
 
     def closing(self, lease: Lease, outcome: Outcome, u: float = 0.0) -> AttemptCompletion:
         return AttemptCompletion.of(lease, outcome, u, duration_us=1000)
@@ -90,3 +94,22 @@ class Fleet(SteppedWorker):
             if (report := member.statistics.drain_report()) and report.destinations:
                 run_in_shared_loop(self.ledger.report(member.number, report, BREAKER_RULES))
         choose_probes(self.ledger, BREAKER_RULES, threading.Event())
+
+
+class PrefetchingFleet(Fleet):
+    """Workers that try a prefetching claim first, and make an ordinary one if it is refused."""
+
+    def _register(self) -> None:
+        super()._register()
+        self.prefetched: set[tuple[int, int]] = set()
+        """The seq and fencing token of each prefetched lease."""
+        self.refusal_count = 0
+
+    async def _claim(self, member: Member, demand: LaneDemand, **options: Any) -> ClaimResult:
+        if not options["solo"]:
+            claim = await super()._claim(member, demand, prefetch=Prefetch())
+            if not claim.refused:
+                self.prefetched |= {(lease.seq, lease.fence) for lease in claim.leases}
+                return claim
+            self.refusal_count += 1
+        return await super()._claim(member, demand, **options)

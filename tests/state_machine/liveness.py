@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from unittest import mock
 
-from tests.state_machine.fleet import POOLS, VERSIONS, Fleet, Member
+from tests.state_machine.fleet import POOLS, VERSIONS, Fleet, Member, PrefetchingFleet
 from tests.state_machine.machine import REASON, TENANTS, Machine
 from tests.state_machine.model import Job, Request, Scope
 from tests.state_machine.system import HANDLERS, POLICY, to_gate
@@ -315,6 +315,29 @@ class RoutingMachine(LivenessMachine):
         for template, delivery_id in zip(templates, event.deliveries, strict=True):
             self._log("->", job := self.model.enqueue(replace(template, key=key, sequence=sequence)))
             self.comparison.bind(job, delivery_id)
+
+
+class PrefetchMachine(LivenessMachine):
+    """Uses prefetching claims, and checks that they lease no last attempt, and no ordered or limited work."""
+
+    worker_class = PrefetchingFleet
+    worker: PrefetchingFleet
+
+    def _needs_more_steps(self) -> bool:
+        return super()._needs_more_steps() or not (self.worker.prefetched and self.worker.refusal_count)
+
+    def _poll(self, member: Member, demand: LaneDemand) -> None:
+        views = self.app.limits.list()
+        limited = {
+            (view.kind, view.name) for view in views if view.rate or view.concurrency or view.breaker != "closed"
+        }
+        running = set(self.leases.values())
+        super()._poll(member, demand)
+        for job, lease in self.leases.items():
+            if lease not in running and (lease.seq, lease.fence) in self.worker.prefetched:
+                assert job.attempts_left, f"the last attempt of {job} was prefetched"
+                assert job.request.lock is job.request.sequence is None, f"{job} is ordered, but was prefetched"
+                assert limited.isdisjoint(job.request.scopes), f"{job} is limited, but was prefetched"
 
 
 class LostWakeupMachine(LivenessMachine):

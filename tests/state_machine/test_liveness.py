@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from tests.state_machine.liveness import LivenessMachine, LostWakeupMachine, RoutingMachine
+from tests.state_machine.liveness import LivenessMachine, LostWakeupMachine, PrefetchMachine, RoutingMachine
 from tests.state_machine.seeds import cases
 from tests.support.ledger_templates import new_ledger
 from tests.support.reads_support import START, ledger_location
@@ -42,6 +42,12 @@ def test_everything_finishes_once_the_obstacles_are_lifted(sandbox: Sandbox, see
 @pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": range(2), "postgres": range(3)}), indirect=["sandbox"])
 def test_http_jobs_and_events_with_channels_finish_too(sandbox: Sandbox, seed: int) -> None:
     RoutingMachine(sandbox, seed).run(STEP_COUNT)
+
+
+@pytest.mark.promise("prefetch-only-safe-work")
+@pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": range(2), "postgres": range(4)}), indirect=["sandbox"])
+def test_everything_finishes_with_prefetching_claims(sandbox: Sandbox, seed: int) -> None:
+    PrefetchMachine(sandbox, seed).run(STEP_COUNT)
 
 
 @pytest.mark.repairs

@@ -155,7 +155,7 @@ class ClaimPlanner:
         """Record the result of the last claim, and return whether more work may be due."""
         is_more_due = len(claimed.leases) == self._last_plan.size or claimed.more
         if self._settings.prefetch:
-            self.prefetcher.observe_claim(claimed, time.monotonic() - self._sent_at, is_more_due=is_more_due)
+            self.prefetcher.observe_claim(claimed, self._sent_at, is_more_due=is_more_due)
         if claimed.refused:
             return True
         self._scanned_flows = self._scanned_flows + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0

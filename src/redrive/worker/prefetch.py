@@ -19,7 +19,7 @@ from redrive.domain.ports import ClaimResult
 from redrive.worker.slots import Slots, smallest_tenants_first
 
 MAX_WAIT_S: Final = 0.25
-"""Seconds after which prefetched jobs that have not started are returned, without using an attempt."""
+"""Seconds from sending a claim until its jobs that have not started are returned, without using an attempt."""
 MAX_JOBS: Final = 250
 """Maximum number of prefetched jobs, unless the worker has more slots than this."""
 _BATCH_S: Final = 0.025
@@ -43,6 +43,7 @@ class Prefetcher:
         """Moving averages of the time for which a job occupies a slot, and of a claim's latency."""
         self._finished_count = 0
         """The number of jobs in that average. The first ones to finish are the shortest, so it limits the target."""
+        self._claim_sent_at = 0.0
         self._has_backlog = False
         self._pause_s = _MIN_PAUSE_S
         self._paused_until = 0.0
@@ -57,7 +58,7 @@ class Prefetcher:
         """The number of jobs to hold after a claim, or 0 unless there is a backlog of short jobs."""
         if not self._has_backlog or not 0 < self._job_s < MAX_WAIT_S / 2:
             return 0
-        lead_s = min(2 * self._claim_s + _BATCH_S, MAX_WAIT_S / 2)
+        lead_s = min(2 * self._claim_s + _BATCH_S, (MAX_WAIT_S - self._claim_s) / 2)
         return min(int(self._slot_count * lead_s / self._job_s), self._finished_count, max(MAX_JOBS, self._slot_count))
 
     def claim_size(self) -> int:
@@ -66,14 +67,15 @@ class Prefetcher:
         refill_level = target * 2 * self._claim_s / (2 * self._claim_s + _BATCH_S)
         return target - surplus if surplus <= refill_level else 0
 
-    def observe_claim(self, claimed: ClaimResult, latency_s: float, *, is_more_due: bool) -> None:
+    def observe_claim(self, claimed: ClaimResult, sent_at: float, *, is_more_due: bool) -> None:
         """Learn the latency of claims, and whether jobs are backing up."""
         if claimed.refused:
             self.pause()
             return
-        self._claim_s += (min(latency_s, MAX_WAIT_S) - self._claim_s) / 8
+        now, self._claim_sent_at = time.monotonic(), sent_at
+        self._claim_s += (min(now - sent_at, MAX_WAIT_S) - self._claim_s) / 8
         has_jobs = any(map(self._needs_slot, claimed.leases))
-        self._has_backlog = is_more_due and has_jobs and time.monotonic() >= self._paused_until
+        self._has_backlog = is_more_due and has_jobs and now >= self._paused_until
 
     def pause(self) -> None:
         """Stop prefetching for a time that grows if this is frequent, so that other work gets its fair share."""
@@ -82,14 +84,14 @@ class Prefetcher:
         self._pause_s = min(2 * self._pause_s, _MAX_PAUSE_S)
 
     def add(self, leases: Sequence[Lease]) -> None:
-        """Take over the leases of a prefetching claim."""
-        loop, start_by = asyncio.get_running_loop(), time.monotonic() + MAX_WAIT_S
+        """Take over the leases of the prefetching claim that was just observed."""
+        loop, start_by = asyncio.get_running_loop(), self._claim_sent_at + MAX_WAIT_S
         self._context = contextvars.copy_context()
         self._pause_s = max(0.9 * self._pause_s, _MIN_PAUSE_S)
         self._slots.start_all([lease for lease in leases if not self._needs_slot(lease)])
         self._jobs.extend((start_by, lease) for lease in smallest_tenants_first(leases) if self._needs_slot(lease))
         loop.call_soon(self._fill_slots)  # not at once, so that the next claim is under way while these jobs run
-        loop.call_later(MAX_WAIT_S, self._expire, start_by)
+        loop.call_later(start_by - time.monotonic(), self._expire, start_by)
 
     def attempt_ended(self, lease: Lease, duration_s: float) -> None:
         """Learn the length of jobs, and give the free slot to a prefetched job."""

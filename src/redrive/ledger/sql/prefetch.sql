@@ -14,7 +14,7 @@ CROSS JOIN LATERAL (
   SELECT x.spec ->> 'on_unknown' AS on_unknown, (x.spec ->> 'cap')::bigint AS cap,
          greatest((x.spec ->> 'base')::bigint, (x.spec ->> 'floor')::bigint) AS first_delay
   FROM (SELECT y.spec::jsonb AS spec FROM {schema}.policy y WHERE y.version = d.policy_version OFFSET 0) x OFFSET 0) p
-WHERE s.seq = ANY ($1::bigint[]) AND s.attempt + 0 < s.max_attempts AND p.on_unknown = 'retry'
+WHERE s.seq = ANY ($1::text::bigint[]) AND s.attempt + 0 < s.max_attempts AND p.on_unknown = 'retry'
   AND s.deadline_at > s.leased_until + CASE WHEN s.attempt = 1 THEN p.first_delay ELSE p.cap END + 60000000
   AND s.limited IS NOT TRUE AND NOT EXISTS (SELECT 1 FROM {schema}.order_member m WHERE m.seq = s.seq)
   AND s.generation = 0 AND d.handler NOT IN ('sweep', 'cleanup') AND s.deferrals = 0
