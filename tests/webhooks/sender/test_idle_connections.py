@@ -9,6 +9,7 @@ import gc
 import socket
 import ssl
 import struct
+import threading
 import tracemalloc
 from collections.abc import AsyncIterator
 from math import inf
@@ -267,17 +268,23 @@ def test_idle_connection_keeps_neither_payload_nor_large_buffers(run, tls):
 
 
 @both_loops
-def test_open_connection_does_not_wait_for_a_whole_burst_of_handshakes(run, tls):
+def test_computing_a_handshake_does_not_delay_an_open_connection(run, tls, monkeypatch):
+    do_handshake, is_computing, may_finish = ssl.SSLObject.do_handshake, threading.Event(), threading.Event()
+
+    def slow_handshake(self: ssl.SSLObject) -> None:
+        is_computing.set()
+        assert may_finish.wait(10)
+        do_handshake(self)
+
     async def main() -> None:
         async with open_traffic(tls) as traffic:
             await traffic.send()
-            traffic.addresses.clear()  # each new connection ends at its lookup, which follows the ClientHello
-            burst = [asyncio.create_task(traffic.send(1)) for _ in range(80)]
+            monkeypatch.setattr(ssl.SSLObject, "do_handshake", slow_handshake)
+            connecting = asyncio.create_task(traffic.send(1))
+            assert await asyncio.to_thread(is_computing.wait, 10)
             assert isinstance(await traffic.send(), Response)
-            assert sum(sending.done() for sending in burst) < 40
-            for sending in burst:
-                sending.cancel()
-            await asyncio.wait(burst)
+            may_finish.set()
+            assert isinstance(await connecting, Response)
 
     run(main())
 

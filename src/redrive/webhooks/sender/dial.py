@@ -63,6 +63,10 @@ class Dialler:
         self._handshaker = Handshaker()
         self._connect_hook = connect_hook
 
+    def close(self) -> None:
+        """Stop the handshake threads."""
+        self._handshaker.close()
+
     async def dial(
         self, pools: Pools, pool: EndpointPool, timeouts: Timeouts, total_at: float
     ) -> SenderConnection | TransportFailure:

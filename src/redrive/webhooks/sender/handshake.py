@@ -1,20 +1,23 @@
-"""TLS handshakes, started at a pace that keeps the event loop responsive.
+"""TLS handshakes, computed in threads.
 
-A handshake takes milliseconds of CPU time. Starting a whole burst at once would delay every other request, and the
-handshakes would time out behind each other.
+A handshake takes milliseconds of CPU time, during which OpenSSL releases the GIL. In the event loop, a burst of new
+connections would use only one core and delay every other request. The threads never wait for the network.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import ssl
+from functools import partial
 from typing import Final
 
 from redrive.process import fork
+from redrive.process.threads import DaemonExecutor
 from redrive.webhooks.sender.tls_transport import RECORD_BYTES, TlsSession
 
-_STARTS_PER_ITERATION: Final = 8
+_THREADS: Final = min(4, os.cpu_count() or 1)
 
 
 class Handshaker:
@@ -25,14 +28,15 @@ class Handshaker:
         fork.register_after_fork(self, Handshaker._reset)
 
     def _reset(self) -> None:
-        self._starting = asyncio.Semaphore(_STARTS_PER_ITERATION)
+        self._threads = DaemonExecutor(_THREADS, "redrive-tls")
+        self._starting = asyncio.Semaphore(4 * _THREADS)
+        """Keeps the threads' queue short, so that a handshake in progress does not time out behind new ones."""
 
     async def start(self, context: ssl.SSLContext, host: str) -> TlsSession:
         """Return a session whose ClientHello is ready. This waits during a burst, so call it before connecting."""
         async with self._starting:
             session = TlsSession(context, host)
-            _advance(session)
-            await asyncio.sleep(0)
+            await self._advance(session)
         return session
 
     async def finish(self, session: TlsSession, sock: socket.socket) -> None:
@@ -43,18 +47,29 @@ class Handshaker:
                 await loop.sock_sendall(sock, session.outgoing.read())
             if is_complete:
                 return
-            await asyncio.sleep(0)  # sock_recv need not yield, so a peer that keeps sending could block the loop
             records = await loop.sock_recv(sock, RECORD_BYTES)
             if not records:
                 raise ConnectionResetError
             session.incoming.write(records)
-            is_complete = _advance(session)
+            is_complete = await self._advance(session)
+
+    def close(self) -> None:
+        """Let the threads exit."""
+        self._threads.shutdown(wait=False)
+
+    async def _advance(self, session: TlsSession) -> bool:
+        try:
+            step = self._threads.start(partial(_compute_step, session))
+        except RuntimeError:  # no thread can be started
+            return _compute_step(session)
+        return await step
 
 
-def _advance(session: TlsSession) -> bool:
+def _compute_step(session: TlsSession) -> bool:
     """Process the records received so far, and return whether the handshake is complete."""
-    try:
-        session.ssl_object.do_handshake()
-    except ssl.SSLWantReadError:
-        return False
+    with fork.FORK_LOCK:  # a child must not inherit a lock that OpenSSL holds
+        try:
+            session.ssl_object.do_handshake()
+        except ssl.SSLWantReadError:
+            return False
     return True

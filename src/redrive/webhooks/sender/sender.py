@@ -118,6 +118,7 @@ class Sender:
     async def close(self, grace_s: float = 1.0) -> None:
         """Close all connections. Requests in flight fail as lost, and later requests fail as unsent."""
         self._closed = True
+        self._dialler.close()
         if self._pools is not None:
             await self._pools.close(grace_s)
 

@@ -1,7 +1,7 @@
 """TLS over a plain transport.
 
-The event loop's own TLS transport cannot pace handshakes, keeps a closed connection's descriptor until the peer
-responds and, without uvloop, fills a 256 KB buffer for each connection.
+The event loop's own TLS transport runs handshakes in the loop's thread, keeps a closed connection's descriptor until
+the peer responds and, without uvloop, fills a 256 KB buffer for each connection.
 """
 
 from __future__ import annotations
