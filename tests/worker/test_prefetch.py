@@ -13,7 +13,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.engine_support import assert_verified, drain, enqueue_jobs, make_app, running_worker, until
+from tests.support.engine_support import (
+    SECRET,
+    assert_verified,
+    drain,
+    enqueue_jobs,
+    make_app,
+    rig,
+    running_worker,
+    settings,
+    until,
+)
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 from tests.support.worker_time import LeaseClock, record_calls
@@ -233,6 +243,41 @@ def test_tenant_whose_jobs_cannot_be_prefetched_gets_its_share(app: Redrive) -> 
     drain(app)
     assert Counter(tenants[: 3 * 50 + 2 * SLOTS])["careful"] == 50
     assert len(tenants) == 450
+
+
+def test_webhooks_use_their_own_slots_beside_prefetched_jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOOK_SECRET", SECRET)
+    monkeypatch.setattr(prefetch, "MAX_WAIT_S", 60.0)
+    batches, sent = record_calls(monkeypatch, Prefetcher, "add"), []
+    with rig(tmp_path, worker=WorkerSettings(prefetch=True)) as (app, receiver):
+        app.destinations.add("shop", settings(receiver.url(), policy=Policy(max_attempts=1)))
+
+        @app.handler("job")
+        def job(context: Context, number: int) -> None:
+            if number % 100 == 0:
+                app.publish("order.paid", {}, event_id=number)
+            sent.append(len(receiver.got))
+            time.sleep(0.005)
+
+        enqueue_jobs(app, 1000)
+        drain(app)
+    assert batches
+    assert sent[-1] > 0, "the webhooks waited for the whole backlog"
+    assert len(receiver.got) == 10
+
+
+def test_high_priority_jobs_that_cannot_be_prefetched_keep_their_priority(tmp_path: Path) -> None:
+    priorities: list[int] = []
+    with make_app(tmp_path, worker=SETTINGS) as app:
+
+        async def job(context: Context, priority: int) -> None:
+            priorities.append(priority)
+
+        app.handler("urgent", pool="mail", priority=0, max_attempts=1)(job)
+        app.handler("bulk", pool="mail", priority=3)(job)
+        app.enqueue_many([JobSpec(name, level, n) for name, level in (("bulk", 3), ("urgent", 0)) for n in range(100)])
+        drain(app)
+    assert priorities == [0] * 100 + [3] * 100
 
 
 @pytest.mark.postgres
