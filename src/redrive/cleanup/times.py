@@ -55,9 +55,13 @@ def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: Colum
     """Convert Unix microseconds to the column's format: a number in ``unit``, or else its date or timestamp type."""
     if unit is not None:
         return instant // UNITS[unit]
+    moment = func.to_timestamp(instant / SECOND)
+    if isinstance(column.type, sa.DateTime) and column.type.timezone:
+        return moment
+    # A cast from timestamptz depends on the session's time zone, so the planner could not prune partitions by it.
+    utc_time = func.timezone(sa.literal_column("'UTC'"), moment)
     # A cast to the column's own precision, such as timestamp(0), would round the instant.
-    column_type = sa.TIMESTAMP(column.type.timezone) if isinstance(column.type, sa.DateTime) else column.type
-    return sa.cast(func.to_timestamp(instant / SECOND), column_type)
+    return utc_time if isinstance(column.type, sa.DateTime) else sa.cast(utc_time, column.type)
 
 
 def _date_with_offset(instant: ColumnElement[int], offset: int) -> ColumnElement[str]:
