@@ -68,9 +68,28 @@ def test_batch_size_adapts_to_the_target_duration(shop: Shop, monkeypatch: pytes
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete, "batch": 100}}) as app:
         app.sweeps.run("notes")
         app.run(burst=True)
-    assert sizes[:7] == [10, 20, 40, 80, 100, 62, 100], "62 rows take a quarter of a second at the slow batch's rate"
+    assert sizes[:7] == [10, 20, 40, 80, 100, 64, 100], "64 rows take a quarter of a second beyond the fixed cost"
     assert max(sizes) == 100
     assert sum(sizes) == 900
+
+
+@pytest.mark.promise("sweep-gives-way")
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("fixed_s", [0.4, 3])
+def test_fixed_cost_does_not_keep_batches_small(shop: Shop, monkeypatch: pytest.MonkeyPatch, fixed_s: float) -> None:
+    sizes: list[int] = []
+    clock = SimpleNamespace(monotonic=lambda: len(sizes) * fixed_s + sum(sizes) * 0.00125, sleep=lambda seconds: None)
+    monkeypatch.setattr(cleaner, "time", clock)
+
+    def delete(db: sa.Connection, keys: Any) -> None:
+        sizes.append(len(keys))
+        db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(keys)))
+
+    shop.add("acme", 200, 900)
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete}}) as app:
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert max(sizes) == pytest.approx(200, abs=1), "200 rows take a quarter of a second"
 
 
 @pytest.mark.promise("sweep-gives-way")

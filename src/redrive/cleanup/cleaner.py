@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, Final
@@ -21,6 +22,7 @@ from redrive.cleanup.batch import (
     process_batch,
     record_problem,
 )
+from redrive.cleanup.batch_size import FixedCost
 from redrive.cleanup.health import find_health_problem
 from redrive.cleanup.policy import Health, RetentionPolicy
 from redrive.cleanup.rejections import Bisection, describe_rejection, find_rejection
@@ -43,15 +45,15 @@ from redrive.ledger.queries import timeline
 from redrive.worker.context import Context, LeaseLost
 
 MIN_BATCH_SIZE: Final = 50
-"""The usual minimum batch size, so that fixed costs such as network latency do not shrink batches to one row."""
+"""The usual minimum batch size."""
 FIRST_BATCH_SIZE: Final = 1000
 """The size of a policy's first batch."""
 FIRST_FUNCTION: Final = 10
 """The size of the first batch for a policy's ``function``, which may call a slow service for each row."""
 SLOW_BATCH_S: Final = 2.0
-"""Batches shrink below :data:`MIN_BATCH_SIZE` rows if they would otherwise take longer than this."""
+"""Batches shrink below :data:`MIN_BATCH_SIZE` rows if their rows would otherwise take longer than this."""
 TARGET_BATCH_S: Final = 0.25
-"""The target duration of a batch."""
+"""The target duration of a batch, without its fixed cost."""
 PAUSE_RATIO: Final = 0.02
 """The pause between batches, as a fraction of the last batch's duration."""
 MAX_LOCK_CONFLICTS: Final = 5
@@ -100,7 +102,7 @@ def defer_to_other_worker(ledger: Ledger, context: Context, error: Retry, why: s
 
 
 def next_size(size: int, took_s: float, most: int) -> int:
-    """Return the size of the next batch, after ``size`` rows took ``took_s``."""
+    """Return the size of the next batch, after ``size`` rows took ``took_s`` beyond the fixed cost."""
     max_size_in_time = int(size * SLOW_BATCH_S / max(took_s, 0.001))
     return max(
         1, min(adjust_batch_size(size, took_s, TARGET_BATCH_S, MIN_BATCH_SIZE, most), 2 * size, max_size_in_time)
@@ -122,6 +124,7 @@ class Cleaner:
         self._ledger = ledger
         self._sizes: dict[str, int] = {}
         """The next batch size by policy name, adapted to how long recent batches took."""
+        self._fixed_costs = defaultdict[str, FixedCost](FixedCost)
         self._narrowed_versions: dict[str, tuple[str, str]] = {}
         """By policy name, the (sweep, policy version) last checked for a lengthened retention period."""
         self._next_health_check_at: dict[str, float] = {}
@@ -292,12 +295,16 @@ class Cleaner:
                 self._sizes[policy.name] = max(1, size // 2)
                 time.sleep(0.1 * attempt)
             else:
-                if batch.chosen == usual_size or (
-                    batch.chosen and elapsed_s > SLOW_BATCH_S
-                ):  # a quick partial batch says little
-                    self._sizes[policy.name] = next_size(batch.chosen, elapsed_s, _largest_size(policy))
+                self._resize(policy, batch.chosen, elapsed_s, is_full=batch.chosen == usual_size)
                 return batch
         raise AssertionError("the last try raises")
+
+    def _resize(self, policy: RetentionPolicy, size: int, took_s: float, *, is_full: bool) -> None:
+        """Choose the next batch size by the cost per row of the last batch. A quick partial batch says little."""
+        fixed_cost = self._fixed_costs[policy.name]
+        if is_full or (size and took_s - fixed_cost.seconds > SLOW_BATCH_S):
+            fixed_cost.record(size, took_s)
+            self._sizes[policy.name] = next_size(size, took_s - fixed_cost.seconds, _largest_size(policy))
 
     def _missing_partition_error(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
         """Return the exception to raise when the swept database has no partition (range of rows) for this job.
