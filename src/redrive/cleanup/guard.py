@@ -44,9 +44,16 @@ def share_guard(db: Connection, sweep: str, tenant: str) -> None:
     if dialect_of(db) == "sqlite":
         return
     tenants = [EVERY_TENANT, *uuid_notations(tenant)]
-    db.execute(statement("await_writers"), {"tenants": tenants}).all()
+    if not _enter_guard(db, sweep, tenants, has_waited=False):
+        db.execute(statement("await_writers"), {"tenants": tenants}).all()
+        _enter_guard(db, sweep, tenants, has_waited=True)
+
+
+def _enter_guard(db: Connection, sweep: str, tenants: list[str], *, has_waited: bool) -> bool:
+    """Take the batches locks and return true. Unless the batch ``has_waited`` for them, writers make it give up."""
+    parameters = {"sweep": f"redrive sweep {sweep}", "tenants": tenants, "has_waited": has_waited}
     try:
-        db.execute(statement("guard_share"), {"sweep": f"redrive sweep {sweep}", "tenants": tenants}).all()
+        return bool(db.execute(statement("guard_share"), parameters).all())
     except BaseException:
         db.invalidate()  # the session may still have the writers lock, which a rollback would not release
         raise

@@ -2,8 +2,7 @@
 -- protocol. Tenant names that differ only in case share their locks, because a citext column treats them as equal.
 
 -- name: await_writers (postgres)
--- Wait for the transactions that have written the tenants' holds so far, without blocking new ones. The first
--- condition avoids reading pg_locks if there are none. A "try" lock cannot be interrupted before it is released.
+-- Wait for the transactions that have written the tenants' holds so far, without blocking new ones.
 WITH lock_keys AS (
     SELECT hashtextextended('redrive writers ' || lower(name), 0) AS writers FROM unnest(CAST(:tenants AS text[])) AS name
 ), locks AS MATERIALIZED (
@@ -11,16 +10,15 @@ WITH lock_keys AS (
 )
 SELECT pg_advisory_xact_lock_shared(hashtextextended('redrive writer ' || own.transactionid, 0))
 FROM locks AS writer JOIN locks AS own USING (virtualtransaction)
-WHERE EXISTS (
-        SELECT FROM lock_keys
-        WHERE CASE WHEN pg_try_advisory_lock(writers) THEN NOT pg_advisory_unlock(writers) ELSE true END)
-    AND writer.locktype = 'advisory' AND writer.mode = 'ShareLock' AND writer.pid IS DISTINCT FROM pg_backend_pid()
+WHERE writer.locktype = 'advisory' AND writer.mode = 'ShareLock' AND writer.pid IS DISTINCT FROM pg_backend_pid()
     AND writer.database = (SELECT oid FROM pg_database WHERE datname = current_database())
     AND (CAST(writer.classid AS bigint) << 32 | CAST(writer.objid AS bigint)) IN (SELECT writers FROM lock_keys)
     AND own.locktype = 'transactionid'
 
 -- name: guard_share (postgres)
 -- The writers lock is taken at session level, because a transaction-level lock cannot be released early.
+-- Unless :has_waited, it locks nothing and returns no rows if there are writers. A "try" lock cannot be interrupted
+-- before it is released.
 SELECT
     set_config('redrive.batch', 'on', true),
     pg_advisory_xact_lock_shared(hashtextextended(lower(:sweep), 0)),
@@ -28,6 +26,9 @@ SELECT
     pg_advisory_xact_lock_shared(hashtextextended('redrive tenant ' || lower(name), 0)),
     pg_advisory_unlock(hashtextextended('redrive writers ' || lower(name), 0))
 FROM unnest(CAST(:tenants AS text[])) AS name
+WHERE :has_waited OR NOT EXISTS (
+    SELECT FROM unnest(CAST(:tenants AS text[])) AS tenant, hashtextextended('redrive writers ' || lower(tenant), 0) AS writers
+    WHERE CASE WHEN pg_try_advisory_lock(writers) THEN NOT pg_advisory_unlock(writers) ELSE true END)
 
 -- name: guard_alone (postgres)
 SELECT pg_advisory_xact_lock(hashtextextended(lower(:name), 0))
