@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,6 +14,8 @@ import sqlalchemy as sa
 from tests.support.cleanup_rig import AT, SHORT_LEASE, SWEEP, Shop
 from tests.support.cli_rig import ok, spawn, until, wait_for_exit
 
+WORKER_SETTINGS: dict[str, str] = {}
+"""Environment variables for every worker of these races."""
 BATCH = 16
 POLICY = f"""
 [cleanup.notes]
@@ -60,6 +63,14 @@ HOLDS = {
 }
 
 
+def start_worker(shop: Shop, **settings: str) -> subprocess.Popen[str]:
+    return spawn("worker", "--until-idle", cwd=shop.folder, **WORKER_SETTINGS, **settings)
+
+
+def run_worker(shop: Shop) -> None:
+    assert wait_for_exit(start_worker(shop), 600).code == 0
+
+
 def place_holds(shop: Shop, kinds: dict[str, str], table: str, stop: threading.Event) -> dict[int, str]:
     """Hold notes just ahead of the sweep. Return the notes that still had a row in ``table`` when they were held.
 
@@ -104,7 +115,7 @@ def racing_holds(shop: Shop, kinds: dict[str, str], table: str) -> Iterator[dict
 def kill_worker_mid_sweep(shop: Shop) -> None:
     target = shop.count("redrive_receipt") + 5
     # A retry after a kill would otherwise run in an isolated child, which outlives the next kill.
-    worker = spawn("worker", "--until-idle", cwd=shop.folder, REDRIVE_SOLO_CHILDREN="0", **SHORT_LEASE)
+    worker = start_worker(shop, REDRIVE_SOLO_CHILDREN="0", **SHORT_LEASE)
     try:
         until(lambda: shop.count("redrive_receipt") >= target, 300)
     finally:
@@ -121,7 +132,7 @@ def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills
     with racing_holds(shop, kinds, table) as held:
         for _ in range(kills):
             kill_worker_mid_sweep(shop)
-        assert wait_for_exit(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
+        run_worker(shop)
 
     assert {held[note] for note in held.keys() - shop.notes()} == set(), "these kinds of hold were ignored"
     assert set(held.values()) == set(kinds)
@@ -190,6 +201,44 @@ def test_legal_hold_placed_on_a_parent_during_a_sweep_protects_its_child_rows(
     assert sum(receipt.deleted for receipt in shop.rows("redrive_receipt")) == notes - len(held)
 
 
+MANY_PATHS_SCHEMA = (
+    *TICKET_SCHEMA,
+    "CREATE TABLE topic (id INTEGER PRIMARY KEY, ticket_id INTEGER REFERENCES ticket)",
+    "CREATE TABLE thread (id INTEGER PRIMARY KEY, topic_id INTEGER REFERENCES topic, "
+    "ticket_id INTEGER REFERENCES ticket, parent_id INTEGER REFERENCES thread)",
+    "CREATE TABLE reply (id INTEGER PRIMARY KEY, note_id INTEGER REFERENCES note ON DELETE CASCADE, "
+    "thread_id INTEGER REFERENCES thread, topic_id INTEGER REFERENCES topic)",
+    "ALTER TABLE note ADD COLUMN topic_id INTEGER REFERENCES topic",
+    "CREATE INDEX reply_note ON reply (note_id)",
+    # Each row refers to the rows with its own ID. Ticket 0 is held, and has a topic and a thread.
+    "INSERT INTO ticket VALUES (0, 'acme', NULL, TRUE)",
+    "INSERT INTO topic SELECT id, id FROM ticket",
+    "INSERT INTO thread SELECT id, id, id, NULL FROM ticket",
+    "INSERT INTO reply SELECT id, id, id, id FROM note",
+    "UPDATE note SET topic_id = id",
+)
+MANY_PATHS_HOLDS = {
+    **TICKET_HOLDS,
+    "shared owner moved": "UPDATE topic SET ticket_id = 0 WHERE id = :id",
+    "child moved": "UPDATE reply SET thread_id = 0 WHERE id = :id",
+    "owner of the child moved": "UPDATE thread SET topic_id = 0 WHERE id = :id",
+    "owner of the child moved in its tree": "UPDATE thread SET parent_id = 0 WHERE id = :id",
+}
+
+
+@pytest.mark.full
+@pytest.mark.promise("sweep-never-overtakes-a-hold")
+@pytest.mark.parametrize(("notes", "kills"), [(800, 1), (4000, 4)])
+def test_legal_holds_are_respected_while_rows_move_between_many_ownership_paths(
+    shop: Shop, notes: int, kills: int
+) -> None:
+    shop.add("acme", 200, notes)
+    shop.do(*MANY_PATHS_SCHEMA)
+    shop.settings(TICKETS)
+    held = sweep_with_racing_holds(shop, MANY_PATHS_HOLDS, "note", kills)
+    assert shop.notes() == {row.id for row in shop.rows("reply")} == set(held)
+
+
 def place_holds_on_archive(shop: Shop, notes_by_batch: dict[int, int], stop: threading.Event) -> dict[int, str]:
     """Hold a note of each batch just ahead of its erasure. Return the notes that were still archived by then."""
     rng, held, batch = random.Random(0), dict[int, str](), 0
@@ -216,7 +265,7 @@ def test_legal_holds_are_respected_while_workers_that_erase_archives_are_killed(
     shop.settings(f'{TICKETS}archive = "30d"\n')
     ok("sweep", "install", "--forget", "notes")
     ok("sweep", "run", "notes", "--at", AT)
-    ok("worker", "--until-idle")
+    run_worker(shop)
     notes_by_batch = {}
     for batch in sorted(shop.rows("redrive_archive"), key=lambda batch: batch.number):  # the highest ID is the oldest
         notes_by_batch[batch.number], note = note, note - batch.records
@@ -229,18 +278,18 @@ def test_legal_holds_are_respected_while_workers_that_erase_archives_are_killed(
         placing = pool.submit(place_holds_on_archive, shop, notes_by_batch, stop)
         try:
             shop.do(expire)
-            worker = spawn("worker", "--until-idle", cwd=shop.folder)
+            worker = start_worker(shop)
             try:
                 until(lambda: count_erased_batches() >= 5 or worker.poll() is not None, 300)
             finally:
                 worker.kill()
                 worker.communicate()
             assert 0 < count_erased_batches() < len(notes_by_batch)
-            ok("worker", "--until-idle")
+            run_worker(shop)
         finally:
             stop.set()
     shop.do(expire)  # ends the killed worker's claim
-    ok("worker", "--until-idle")
+    run_worker(shop)
     ok("sweep", "restore", SWEEP, "--reason", "litigation", "--yes")
     assert shop.notes() == set(placing.result())
     assert set(placing.result().values()) == set(TICKET_HOLDS)

@@ -193,3 +193,39 @@ def test_sweep_respects_a_legal_hold_on_a_row_that_became_an_ancestor_while_it_w
             until(lambda: holder.scalar(BLOCKED_BY_ME) or not worker.is_alive())
         worker.join()
         assert (swept.notes(), app.sweeps.show(name).held) == ([1], 1)
+
+
+@pytest.mark.promise("sweep-never-overtakes-a-hold")
+def test_batch_locks_an_owner_that_was_created_while_it_waited_for_a_lock(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    create_tickets(swept)
+    table(swept, "thread", f"{ID}, ticket INTEGER REFERENCES ticket", (1, 3))
+    notes(swept, "thread INTEGER REFERENCES thread", 1)
+    with swept.app(notes=NOTES, tickets=TICKETS) as app, swept.engine.connect() as observer:
+        app.sweeps.run("notes")
+        is_locked: list[bool] = []
+
+        @sa.event.listens_for(app.cleanup_policies.target("notes")._engine, "before_execute")
+        def try_to_hold_new_owner(db: sa.Connection, statement: Any, *_: Any) -> None:
+            if isinstance(statement, sa.Delete) and statement.table.name == "note":
+                query = "SELECT id FROM ticket WHERE id = 4 FOR NO KEY UPDATE SKIP LOCKED"
+                is_locked.append(observer.exec_driver_sql(query).first() is None)
+
+        worker = threading.Thread(target=app.run, kwargs={"burst": True})
+        with swept.engine.begin() as mover:
+            mover.exec_driver_sql("INSERT INTO ticket VALUES (4, 'acme', NULL, false); UPDATE thread SET ticket = 4")
+            worker.start()
+            until(lambda: mover.scalar(BLOCKED_BY_ME))
+        worker.join()
+    assert is_locked == [True], "a hold on the new owner must wait for the batch"
+
+
+@pytest.mark.full_except("sqlite")
+def test_references_of_different_types_to_one_owner_keep_their_own_comparison(swept: Swept) -> None:
+    table(swept, "ticket", "id TEXT PRIMARY KEY, at TIMESTAMP, held BOOLEAN", ("1", FUTURE, True), ("2", FUTURE, False))
+    rows = (1, "acme", OLD, "1", 2), (2, "acme", OLD, "2", 1), (3, "acme", OLD, "2", 2)
+    columns = f"{ID}, tenant TEXT, at TIMESTAMP, by_text TEXT, by_number INTEGER"
+    table(swept, "note", columns, *rows, indexes=("tenant, at",))
+    children = [{"table": "note", "column": column} for column in ("by_text", "by_number")]
+    sweep(swept, NOTES, tickets={**TICKETS, "tenant": False, "holds": FLAG, "children": children})
+    assert swept.notes() == [1, 2]

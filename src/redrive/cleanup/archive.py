@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from typing import Any, NamedTuple
 
@@ -28,6 +28,8 @@ from redrive.cleanup.archive_store import (
     part_parameters,
     read_entries,
     read_rows,
+    storing_query,
+    write_part,
     write_query,
     write_rows,
 )
@@ -88,16 +90,21 @@ class Archiver:
         if self._is_archiving:
             self._copy_resets(node, table, condition, parameters)
         self._rows.clear_references(self._db, node, parameters)
-        layout, values = self._layout_and_values(node, table, self._copied_columns(node))
+        layout = self._layout(node, table, self._copied_columns(node))
         self._refuse_inherited_rows(node.table, table, condition, parameters)
-        part, deletion = self._new_part(layout), sa.delete(table).where(condition)
+        part = self._new_part(layout)
         if self._graph.is_postgres:
-            records = write_query(self._db, self.id, part, deletion.returning(array(values).label("cells")), parameters)
+
+            def build() -> Any:
+                cells = array(self._values(node, table, layout)).label("cells")
+                return storing_query(layout, sa.delete(table).where(condition).returning(cells))
+
+            records = write_part(self._db, self.id, part, self._cached(deletion, layout, build), parameters)
         else:
             # RETURNING would omit the rows that a cascade within the table reaches first.
-            query = sa.select(*values).select_from(table)
+            query = sa.select(*self._values(node, table, layout)).select_from(table)
             records = self._copy(self.id, part, query.where(condition), parameters)
-            self._db.execute(deletion, parameters)
+            self._db.execute(sa.delete(table).where(condition), parameters)
             if self._drop_survivors(part, query.where(condition if node.path else self._rows.matches_keys), parameters):
                 records = [entry.key for entry in read_entries(self._db, part).values()]
         return list(map(row_key, records))
@@ -105,12 +112,23 @@ class Archiver:
     def with_copy(self, removal: Asked, scope: Scope) -> Asked:
         """Return a version of :meth:`Rows.remove_next` that also copies the deleted rows."""
         root, (plain_statement, parameters) = self._graph.root, removal
-        layout, values = self._layout_and_values(root, self._rows.conditions.table, self._copied_columns(root))
-        cache_key = (plain_statement, layout.dumps())
+        table = self._rows.conditions.table
+        layout = self._layout(root, table, self._copied_columns(root))
+
+        def build() -> Any:
+            cells = array(self._values(root, table, layout)).label("cells")
+            outcome, deleted_rows = self._rows.build_removal(scope, cells)
+            return outcome.add_cte(*insert_ctes(layout, deleted_rows))
+
+        statement = self._cached(plain_statement, layout, build)
+        return statement, parameters | part_parameters(self.id, self._new_part(layout))
+
+    def _cached(self, deletion: Any, layout: Layout, build: Callable[[], Any]) -> Any:
+        """Return the version of a cached ``deletion`` that copies its rows in ``layout``, and build it only once."""
+        cache_key = (deletion, layout.dumps())
         if cache_key not in self._rows.built:
-            outcome, deleted_rows = self._rows.build_removal(scope, array(values).label("cells"))
-            self._rows.built[cache_key] = outcome.add_cte(*insert_ctes(layout, deleted_rows))
-        return self._rows.built[cache_key], parameters | part_parameters(self.id, self._new_part(layout))
+            self._rows.built[cache_key] = build()
+        return self._rows.built[cache_key]
 
     def finish(self, records: int) -> None:
         """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
@@ -142,7 +160,8 @@ class Archiver:
         nodes, deletions = [*self._graph.deletion_order, self._graph.root], [*self._rows.child_deletions, root]
         for node, deletion in zip(nodes, deletions, strict=True):
             if node.table in self._plan.changeable_tables:
-                layout, values = self._layout_and_values(node, deletion.table, None)
+                layout = self._layout(node, deletion.table, None)
+                values = self._values(node, deletion.table, layout)
                 query = sa.select(*values).select_from(deletion.table).where(deletion.whereclause)
                 # A row key keeps searches from taking these copies for deleted rows.
                 layout = replace(layout, row_key=list(self._plan.changeable_tables[node.table]))
@@ -172,11 +191,13 @@ class Archiver:
                 self._graph.table(link.table),
             )
             row_key = self._row_key(link)
-            layout, values = self._layout_and_values(referrer, referrer_table, [*row_key, *link.columns])
+            layout = self._layout(referrer, referrer_table, [*row_key, *link.columns])
             refers_to_deleted = self._rows.conditions.descends_from(referrer, referrer_table, self._rows.matches_keys)
             is_reset = sa.and_(refers_to_deleted, evaluate_on_row(link.where, referrer_table))
             self._refuse_inherited_rows(link.table, referrer_table, is_reset, parameters)
-            query = sa.select(*values).select_from(referrer_table).where(is_reset)
+            query = (
+                sa.select(*self._values(referrer, referrer_table, layout)).select_from(referrer_table).where(is_reset)
+            )
             self._copy(self.id, self._new_part(replace(layout, row_key=row_key)), query, parameters)
 
     def _row_key(self, link: TableLink) -> list[str]:
@@ -186,10 +207,8 @@ class Archiver:
             self._rows.built[cache_key] = row_key_of(SchemaCatalog(self._db), link)
         return list(self._rows.built[cache_key])
 
-    def _layout_and_values(
-        self, node: Node, table: Any, names: Sequence[str] | None
-    ) -> tuple[Layout, list[ColumnElement[Any]]]:
-        """Return the column layout and SELECT expressions for copying the columns ``names`` (default: all) of a table.
+    def _layout(self, node: Node, table: Any, names: Sequence[str] | None) -> Layout:
+        """Return the layout for copying the columns ``names`` (default: all) of a table.
 
         A child table (one with a ``node.path``) also gets the key of the swept row that each row belongs to. The cached
         schema may be a minute old, so the columns are read again, under a lock that keeps them from changing.
@@ -199,21 +218,19 @@ class Archiver:
         columns = list(dict.fromkeys(names or table_columns))
         for name in set(columns) - set(table_columns):
             raise ConfigError(f"{node.table} has no column {name}", param="cleanup", hint="run: redrive sweep check")
-        values: list[ColumnElement[Any]] = [sa.column(quoted_name(name, True)) for name in columns]
         if node.path:
-            path_to_root = tuple(reversed(node.path))
-            values += [
-                self._rows.conditions.tenant_of(table, TenantPath(path_to_root, name)) for name in self._graph.key
-            ]
-            key_positions, link_columns = list(range(len(columns), len(values))), list(node.path[-1].columns)
+            key_positions = [len(columns) + number for number in range(len(self._graph.key))]
+            link_columns = list(node.path[-1].columns)
         else:
             key_positions, link_columns = [columns.index(name) for name in self._graph.key], []
-        layout = Layout(
-            node.table, columns, [table_columns[name].type for name in columns], key_positions, link_columns
-        )
-        if self._graph.is_postgres:
-            values = [sa.cast(value, TEXT).collate("C") for value in values]
-        return layout, values
+        return Layout(node.table, columns, [table_columns[name].type for name in columns], key_positions, link_columns)
+
+    def _values(self, node: Node, table: Any, layout: Layout) -> list[ColumnElement[Any]]:
+        """Return the SELECT expressions for a row in ``layout``."""
+        values: list[ColumnElement[Any]] = [sa.column(quoted_name(name, True)) for name in layout.columns]
+        for name in self._graph.key if node.path else ():
+            values.append(self._rows.conditions.tenant_of(table, TenantPath(tuple(reversed(node.path)), name)))
+        return [sa.cast(value, TEXT).collate("C") for value in values] if self._graph.is_postgres else values
 
     def _drop_survivors(self, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]) -> bool:
         """Drop the copies of rows that ``query`` still finds because a SQLite trigger ran RAISE(IGNORE), if any.

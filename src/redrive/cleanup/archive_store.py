@@ -248,9 +248,21 @@ def write_query(
 
     ``query`` is a SELECT or DELETE that returns each row as the array ``cells``. The rows stay in the database.
     """
+    return write_part(db, archive, part, storing_query(part.layout, query), parameters)
+
+
+def storing_query(layout: Layout, query: Any) -> sa.Select[Any]:
+    """Build the statement of :func:`write_query`, which :func:`write_part` can run for many parts."""
     copied = query.cte("redrive_copied")
-    keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in part.layout.record))
-    result = db.execute(keys.add_cte(*insert_ctes(part.layout, copied)), parameters | part_parameters(archive, part))
+    keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in layout.record))
+    return keys.add_cte(*insert_ctes(layout, copied))
+
+
+def write_part(
+    db: Connection, archive: str, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]
+) -> list[RecordKey]:
+    """Run a :func:`storing_query`, and return each row's record."""
+    result = db.execute(query, parameters | part_parameters(archive, part))
     return list(zip(*(column or () for column in result.one()), strict=True))
 
 

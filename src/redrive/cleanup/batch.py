@@ -15,13 +15,14 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive._compat import lazy_names
+from redrive.cleanup.columns import expression
 from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rejections import RejectedRows
 from redrive.cleanup.removal import RemovedRows, remove
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import ExpiredRowCounts, Scope
-from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, own_time
+from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -38,6 +39,10 @@ FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"
 _LOCK_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
 _UPDATE_PARTITION: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
 _SELECT_SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
+_SELECT_SWEEP_AND_TIME: Final = {
+    dialect: _SELECT_SWEEP.add_columns(expression(sql_text("own_time", dialect)).label("own_time"))
+    for dialect in ("postgres", "sqlite")
+}
 _INSERT_RECEIPT: Final = sa.insert(RECEIPT)
 
 
@@ -112,7 +117,7 @@ def process_batch(
     if partition.result is not None:
         return BatchResult(0, PartitionResult(partition.result))
     versions = {"policy_version": policy.version, "hold_version": _lock_holds(db, rows, partition)}
-    sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
+    sweep = db.execute(_SELECT_SWEEP_AND_TIME[dialect_of(db)], {"mine": partition.sweep}).one()
     if sweep.cancelled_at is not None:
         return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
     if not policy.enabled:
@@ -187,7 +192,7 @@ def _read_boundaries(
 ) -> tuple[Scope, int]:
     """Return the partition's scope as authorised when the sweep began, and the cutoff under the current policy."""
     # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
-    as_of = min(sweep.due_at, own_time(db))
+    as_of = min(sweep.due_at, sweep.own_time)
     cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
     admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
     if policy.periods is not None:
@@ -215,6 +220,8 @@ def _count_remaining(
     """Count the expired rows after a pass, from the beginning: rows before the cursor may have been freed since."""
     if partition.cursor is None and removal.due is not None and removal.deleted == removal.chosen:
         return ExpiredRowCounts(0, removal.due - removal.deleted, {})  # this batch began there and has counted them
+    if rows.graph.owner_links and not db.scalar(*rows.any_expired_query(scope)):
+        return ExpiredRowCounts(0, 0, {})  # planning the count would take longer than this query
     return rows.count(db, scope)
 
 

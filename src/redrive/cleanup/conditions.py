@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cached_property
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -28,7 +28,8 @@ from redrive.cleanup.columns import (
 )
 from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
 from redrive.cleanup.identifiers import normalized_id_sql
-from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
+from redrive.cleanup.joins import Test, among, column_pairs, join_condition, with_planner_fence
+from redrive.cleanup.owner_walk import WalkOrigin, any_held_owner
 from redrive.cleanup.periods import period_cutoff
 from redrive.cleanup.policy import Holds, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, is_at_or_after, is_before, is_not_true
@@ -53,15 +54,41 @@ class Conditions:
             self.tenant = sa.cast(tenant_text, without_length(self.tenant_column().type))
         elif graph.tenant is not None:
             self.tenant = parameter(self.tenant_column(), "1tenant")
-        self.by_source: list[tuple[Node | Owner, Protection, Test]] = []
-        """The tests of each hold source, on the row itself, a row that its deletion affects, or an owner of either."""
+        self._direct_sources: list[tuple[Node | Owner, Protection, Test]] = []
         self.held: list[Test] = []
         self.blocked: list[tuple[str, Test]] = []
         """The other tests, each with the table that blocks the row."""
         for node in graph.affected_nodes:
             self._add_node_tests(node)
+        if origins := [self._origin(node) for node in graph.affected_nodes if node.owners]:
+            self.held.append(any_held_owner(graph, origins, self.is_held))
         self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
         """True if the row is neither held nor blocked."""
+        if graph.is_postgres and (origins or graph.has_small_hold_tables):
+            # Keep PostgreSQL from turning the tests into joins. It can then hash a small hold table, and cannot choose
+            # table scans whose cost it considers negligible beside a walk to the owners.
+            self.free = self.free.is_(sa.true())
+
+    @cached_property
+    def by_source(self) -> list[tuple[Node | Owner, Protection, Test]]:
+        """The tests of each hold source, on the row itself, a row that its deletion affects, or an owner of either."""
+        owners: dict[tuple[str, Protection], dict[Node, list[Owner]]] = {}
+        for node in self._graph.affected_nodes:
+            for owner in node.owners:
+                for protection in owner.protections:
+                    owners_by_node = owners.setdefault((owner.table, protection), {})
+                    owners_by_node.setdefault(node, []).append(Owner(owner.path, (protection,)))
+        sources = list(self._direct_sources)
+        for (_, protection), owners_by_node in owners.items():
+            origins = [self._origin(node)._replace(owners=paths) for node, paths in owners_by_node.items()]
+            sources.append((origins[0].owners[0], protection, any_held_owner(self._graph, origins, self.is_held)))
+        return sources
+
+    def _origin(self, node: Node) -> WalkOrigin:
+        """Return the rows of ``node`` that belong to the current swept row, as the start of a walk to their owners."""
+        (root, *descendants), joins = self._descend(self.table, node.path)
+        query = sa.select().select_from(*descendants).where(*joins).correlate(root)
+        return WalkOrigin([root, *descendants][-1], query, node.owners)
 
     def _add_node_tests(self, node: Node) -> None:
         """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
@@ -74,13 +101,7 @@ class Conditions:
             if node.path:
                 tests = [self._any_descendant(node, row, or_(*tests))]
             self.held += tests
-            self.by_source.append((node, protection, or_(*tests)))
-        for owner in node.owners:
-            for protection in owner.protections:
-                tables, joins = self._descend(self.table, node.path)
-                is_held = partial(self.is_held, owner, protection)
-                self.held.append(any_owner(self._graph, tables[-1], owner.path, is_held, tables[1:], joins))
-                self.by_source.append((owner, protection, self.held[-1]))
+            self._direct_sources.append((node, protection, or_(*tests)))
         if node.retentions:
             self.blocked.append((node.table, self._any_descendant(node, row, self._is_retained(node, row))))
         for reference in node.references:
@@ -110,9 +131,8 @@ class Conditions:
             # The sweep has already compared the row's tenant with the batch's.
             for test in self._held(node, replace(protection, holds=source, same_tenant=None), row):
                 yield and_(applies, test)
-        for owner in node.owners:
-            for protection in owner.protections:
-                yield any_owner(self._graph, row, owner.path, partial(self.is_held, owner, protection))
+        if node.owners:
+            yield any_held_owner(self._graph, [WalkOrigin(row, sa.select().correlate(row), node.owners)], self.is_held)
 
     def _held(self, node: Node | Owner, protection: Protection, row: FromClause) -> list[Test]:
         """Return the SQL conditions under which one legal hold source protects a row. Any one is sufficient."""

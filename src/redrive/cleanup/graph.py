@@ -227,6 +227,10 @@ class Graph:
     """Whether archived rows could block a deletion, but no archive was installed when the schema was read."""
     altered_tables: tuple[str, ...] = ()
     """The tables whose references are reset or updated, whether or not their rows can be held."""
+    has_row_addresses: bool = False
+    """Whether the role can read the swept table's ``ctid``, and no partitions or inheriting tables repeat it."""
+    has_small_hold_tables: bool = False
+    """Whether reading the swept table's hold tables in full is faster than searching them for each row of a batch."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""

@@ -1,11 +1,11 @@
-"""Adapters for names that earlier releases exported from ``check``, ``holds``, ``references`` and ``schema``.
+"""Adapters for names that earlier releases exported from this package's other modules.
 
-Sweeps do not use them. They describe only single-column keys, hold tables and direct children.
+Sweeps do not use them. Most describe only single-column keys, hold tables and direct children.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import sqlalchemy as sa
@@ -13,11 +13,13 @@ from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
 from redrive.cleanup.columns import TEXT, Types, any_row, is_typed, parameter, table_clause
-from redrive.cleanup.graph import Graph, Node, Protection
+from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection
 from redrive.cleanup.holds import held
 from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.indexes import create_index as create_index
-from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, as_tuple
+from redrive.cleanup.joins import Test
+from redrive.cleanup.owner_walk import WalkOrigin, any_held_owner
+from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, RowHold, as_tuple
 from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.schema import read_schema
 
@@ -194,3 +196,25 @@ def missing_indexes(catalog: SchemaCatalog, graph: Graph) -> Iterator[tuple[str,
             choices.append((type_column, columns[0]))
         if not any(catalog.has_index(table, choice) for choice in choices):
             yield table, columns, required
+
+
+def any_owner(
+    graph: Graph,
+    row: sa.FromClause,
+    path: Sequence[OwnerStep],
+    test: Callable[[sa.FromClause], Test],
+    sources: Sequence[sa.FromClause] = (),
+    joins: Sequence[Test] = (),
+) -> Test:
+    """Test whether ``path`` leads from ``row``, of an enclosing query or the joined ``sources``, to a matching row."""
+    query = sa.select().select_from(*sources).where(*joins).correlate_except(*sources)
+    owner = Owner(tuple(path), (Protection(RowHold(where="true"), (), None, None),))
+    return any_held_owner(graph, [WalkOrigin(row, query, [owner])], lambda _owner, _protection, end: test(end))
+
+
+def owners(graph: Graph, step: OwnerStep, rows: sa.FromClause, which: Test) -> tuple[sa.FromClause, Test]:
+    """Return the parent table of ``step``, and a SQL condition for the parents of ``rows`` matching ``which``."""
+    parent, key = graph.table(step.parent).alias(), step.links[0].referred
+    return parent, any_owner(
+        graph, rows, [step], lambda end: sa.tuple_(*end.c[key]) == sa.tuple_(*parent.c[key]), [rows], [which]
+    )

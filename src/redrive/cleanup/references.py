@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -21,6 +22,8 @@ from redrive.cleanup.policy_records import PolicyRecord, read_records
 from redrive.cleanup.tables import dialect_of, statement
 from redrive.process.shared_objects import create_dicts
 
+_SMALL_TABLE_PAGES: Final = 10
+"""About a thousand legal holds."""
 _EXPRESSION_TYPES: Final[dict[str, TypeEngine[Any]]] = {
     "timestamp with time zone": sa.TIMESTAMP(timezone=True),
     "timestamp without time zone": sa.TIMESTAMP(),
@@ -172,6 +175,16 @@ class SchemaCatalog:
     def is_partitioned(self, table: str) -> bool:
         """Return whether a table has partitions."""
         return self.canonical_name(table) in self._partitioned
+
+    def has_row_addresses(self, table: str) -> bool:
+        """Return whether ``ctid`` identifies a row of a PostgreSQL table, and the role may read it."""
+        is_undivided = not (self.is_partitioned(table) or self.parts(table)[1:])
+        return is_undivided and table in self._relations and self._relations[table].can_read_all_columns
+
+    def is_small(self, table: str) -> bool:
+        """Return whether PostgreSQL's statistics give a table and its parts at most ``_SMALL_TABLE_PAGES``."""
+        relations = [self._relations.get(part) for part in self.parts(table)]
+        return sum(math.inf if relation is None else relation.pages for relation in relations) <= _SMALL_TABLE_PAGES
 
     def partition_of(self, table: str) -> list[str]:
         """Return the partitioned tables that contain this one."""

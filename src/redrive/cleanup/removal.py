@@ -151,8 +151,6 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
     if archiver is None:
         rows.clear_references(db, rows.graph.root, parameters)
         return _fetch_keys(db, (action, parameters))
-    if rows.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
-        action = action.where(*rows.conditions.not_held_conditions(rows.graph.root, action.table))
     return archiver.delete(rows.graph.root, action, parameters)
 
 

@@ -30,8 +30,9 @@ from redrive.cleanup.columns import (
     without_length,
 )
 from redrive.cleanup.conditions import Conditions
-from redrive.cleanup.graph import Graph, Node, OwnerStep
-from redrive.cleanup.joins import Test, join_condition, owners
+from redrive.cleanup.graph import Graph, Node, Owner
+from redrive.cleanup.joins import Test, join_condition
+from redrive.cleanup.owner_walk import WalkOrigin, lock_owners
 from redrive.cleanup.periods import INVALID_CUTOFF
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
@@ -123,7 +124,7 @@ class Rows:
         These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
         Run each with :func:`acquire_locks`.
         """
-        graph, lock_queries = self.graph, []
+        graph, lock_queries, origins = self.graph, [], []
         for node in (graph.root, *graph.locked_nodes):
             table, row_filter = self._table, self.matches_keys
             if node.path:
@@ -134,25 +135,20 @@ class Rows:
                     condition(None if link.enforced else link.where),
                 )
                 lock_queries.append(_count_query(_for_update(sa.select(1).select_from(table).where(row_filter))))
-            lock_queries += self.ancestor_locks(node, table, row_filter)
-        return lock_queries
+            origins.append(self._lock_origin(node, table, row_filter))
+        return [*lock_queries, *lock_owners(graph, origins)]
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
-        """Yield queries that take shared locks on the ancestor rows that determine a row's legal holds and tenant.
+        """Yield the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
+        yield from lock_owners(self.graph, [self._lock_origin(node, table, which)])
 
-        The locks are ordered from the rows matching ``which`` upwards.
-        """
+    def _lock_origin(self, node: Node, table: sa.FromClause, which: Test) -> WalkOrigin:
+        """Return the start of a walk from the rows matching ``which`` to their owners and to the tenants of both."""
         paths = [path.steps for path in self.graph.tenant_paths(node)]
         for owner in node.owners:
             paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
-        rows_by_path: dict[tuple[OwnerStep, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
-        for prefix in dict.fromkeys(path[: length + 1] for path in paths for length in range(len(path))):
-            parent, test = rows_by_path[prefix] = owners(self.graph, prefix[-1], *rows_by_path[prefix[:-1]])
-            if prefix[-1].recursive:
-                key = _labelled_values([parent.c[name] for name in prefix[-1].links[0].referred])
-                yield _for_update(sa.select(*key).where(test), shared=True).execution_options(locks_chain=True)
-            else:
-                yield _count_query(_for_update(sa.select(1).select_from(parent).where(test), shared=True))
+        query = sa.select().select_from(table).where(which).correlate(None)
+        return WalkOrigin(table, query, [Owner(path, ()) for path in paths])
 
     @cached_statement
     def removable_keys_query(self, scope: Scope) -> Any:
@@ -209,6 +205,8 @@ class Rows:
             if self.graph.root.children or self.graph.root.set_null
             else and_(self.matches_keys, self.is_due(scope))
         )
+        if self.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
+            row_filter = and_(row_filter, *self.conditions.not_held_conditions(self.graph.root, self._table))
         action = sa.delete(self._table) if self.policy.deletes else sa.update(self._table).values(self._new_values)
         return action.where(row_filter).returning(*_labelled_values(self._key))
 
@@ -217,8 +215,8 @@ class Rows:
         """Select and delete a batch in one PostgreSQL statement.
 
         Returns the number of rows selected, the last position, the number deleted, the HMAC of their keys and, for a
-        short batch, the number of expired rows including held ones. The DELETE repeats the conditions on the row's own
-        columns, so PostgreSQL re-evaluates them after a concurrent update.
+        short batch, the number of expired rows including held ones. After a concurrent update, PostgreSQL
+        re-evaluates the conditions of the DELETE, or leaves the row to the next pass.
         """
         return self.build_removal(scope)[0]
 
@@ -226,29 +224,38 @@ class Rows:
         """Build the statement of :meth:`remove_next`, and the CTE of its DELETE with the columns ``returning``."""
         (key,) = self._key
         candidates = sa.select(self._age.label("age"), key.label("key")).where(self.is_removable(scope))
+        if self.graph.has_row_addresses:
+            candidates = candidates.add_columns(sa.column("ctid").label("address"))
         selected_rows = candidates.order_by(*self._order).limit(_LIMIT).cte("chosen")
-        keys = sa.func.array(sa.select(selected_rows.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
-        recheck = self.is_due(scope), *self.conditions.not_held_conditions(self.graph.root, self._table)
-        deletion = sa.delete(self._table).where(key == sa.any_(keys), *recheck)
+        deletion = sa.delete(self._table).where(self._is_still_removable(selected_rows, scope))
         deleted_rows = deletion.returning(*_labelled_values(self._key), *returning).cte("gone")
-        # Without the subquery, PostgreSQL would format every row's position before it sorts them.
-        last_row = sa.select(selected_rows).order_by(*map(sa.desc, selected_rows.c)).limit(1).subquery()
+        selection = sa.select(sa.func.count().label("size")).select_from(selected_rows).cte("selection")
+        count = sa.select(selection.c.size).scalar_subquery()
+        # A CTE keeps its order. Without the subquery, PostgreSQL would format the position of every row that it skips.
+        last_row = sa.select(selected_rows).offset(sa.func.greatest(count - 1, 0)).subquery()
         last_position = sa.select(array([read(last_row.c.age), read(last_row.c.key)]))
         key_text = deleted_rows.c[0].collate("C")
         joined_keys = sa.func.string_agg(key_text, aggregate_order_by(sa.literal(","), key_text))
         key_bytes = sa.func.convert_to(joined_keys, "UTF8", type_=_BYTES)
         inner_hash = sa.func.sha256(sa.bindparam("1inner", type_=_BYTES).concat(key_bytes), type_=_BYTES)
         digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner_hash)), "hex")
-        count = sa.select(sa.func.count()).select_from(selected_rows).scalar_subquery()
         due_count = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope)).scalar_subquery()
         outcome = sa.select(
-            count,
-            last_position.scalar_subquery(),
-            sa.select(sa.func.count()).select_from(deleted_rows).scalar_subquery(),
-            sa.select(digest).select_from(deleted_rows).scalar_subquery(),
-            sa.case((count < _LIMIT, due_count)),
+            count, last_position.scalar_subquery(), sa.func.count(), digest, sa.case((count < _LIMIT, due_count))
         )
-        return outcome, deleted_rows
+        return outcome.select_from(deleted_rows), deleted_rows
+
+    def _is_still_removable(self, selected_rows: sa.CTE, scope: Scope) -> Test:
+        """Find the ``selected_rows`` again, and repeat the conditions that a concurrent update can change."""
+        if self.graph.has_row_addresses:
+            # An address saves the index search, but may lead to another row: an updated version with another key, or a
+            # row of a new inheriting table. So all conditions are repeated, hidden from the indexes.
+            addresses = sa.func.array(sa.select(selected_rows.c.address).scalar_subquery())
+            return and_(sa.column("ctid") == sa.any_(addresses), self.is_removable(scope).is_(sa.true()))
+        (key,) = self._key
+        keys = sa.func.array(sa.select(selected_rows.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
+        recheck = self.is_due(scope), *self.conditions.not_held_conditions(self.graph.root, self._table)
+        return and_(key == sa.any_(keys), *recheck)
 
     @cached_property
     def _new_values(self) -> dict[ColumnElement[Any], ColumnElement[Any]]:
@@ -273,6 +280,13 @@ class Rows:
         """Count the expired rows, and the removable ones among them."""
         free_count = sa.func.count().filter(self.conditions.free)
         return sa.select(sa.func.count(), free_count).select_from(self._table).where(self.is_due(scope))
+
+    @cached_statement
+    def any_expired_query(self, scope: Scope) -> Any:
+        """Select whether any row has expired."""
+        # With the order, PostgreSQL uses the index instead of hoping for an early match in a table scan.
+        first_expired = sa.select(self._age).select_from(self._table).where(self.is_due(scope)).order_by(self._age)
+        return sa.select(first_expired.limit(1).scalar_subquery().is_not(None))
 
     def count(self, db: Connection, scope: Scope) -> ExpiredRowCounts:
         """Count the expired rows by outcome."""
@@ -511,8 +525,8 @@ def key_text(key: Key) -> str:
 def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
     """Run a locking statement.
 
-    A chain of references within a table is followed as it was before the statement waited for a writer, who may have
-    redirected it. So a statement that locks a chain is repeated until it finds no other rows.
+    A statement cannot see all that a writer committed while it waited, such as a chain of references that was
+    redirected to a new row. So a statement that locks a chain is repeated until it finds no other rows.
     """
     previous, locked = set[Any](), set(db.execute(lock, parameters))
     while lock.get_execution_options().get("locks_chain") and locked != previous:
@@ -523,8 +537,8 @@ def _count_query(query: Any) -> Any:
     return sa.select(sa.func.count()).select_from(query.subquery())
 
 
-def _for_update(query: Any, *, shared: bool = False) -> Any:
-    return query.with_for_update(read=shared)
+def _for_update(query: Any) -> Any:
+    return query.with_for_update()
 
 
 def _labelled_values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:

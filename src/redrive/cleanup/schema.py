@@ -168,7 +168,13 @@ class _Builder:
         graph = Graph(
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
         )
-        return replace(graph, altered_tables=tuple(self._altered_tables))
+        hold_tables = [source.holds.table for source in root.protections if isinstance(source.holds, Holds)]
+        return replace(
+            graph,
+            altered_tables=tuple(self._altered_tables),
+            has_row_addresses=catalog.has_row_addresses(root.table),
+            has_small_hold_tables=bool(hold_tables) and all(map(catalog.is_small, hold_tables)),
+        )
 
     def protecting_tables(self) -> list[str]:
         """Return the tables that the policy changes, and those that own their rows."""

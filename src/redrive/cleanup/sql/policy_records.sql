@@ -65,7 +65,8 @@ SELECT CAST(CAST(oid AS regclass) AS text) FROM pg_class
 WHERE relname = 'redrive_policy' AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')
 
 -- name: relations (postgres)
-SELECT nspname AS schema, relname AS name, pg_table_is_visible(pg_class.oid) AS is_visible, relkind = 'v' AS is_view
+SELECT nspname AS schema, relname AS name, pg_table_is_visible(pg_class.oid) AS is_visible, relkind = 'v' AS is_view,
+    has_table_privilege(pg_class.oid, 'SELECT') AS can_read_all_columns, relpages AS pages
 FROM pg_class JOIN pg_namespace AS space ON space.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'f', 'v', 'm') AND nspname NOT IN ('pg_catalog', 'information_schema')
 
