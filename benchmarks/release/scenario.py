@@ -5,19 +5,15 @@ The versions alternate in rounds of about two seconds, because a virtual machine
 
 from __future__ import annotations
 
-import compileall
-import io
 import json
-import os
 import select
 import subprocess
 import sys
 import tomllib
 from functools import partial
-from pathlib import Path
-from zipfile import ZipFile
 
 from benchmarks.scenario import DATABASES, ROOT, Context, Figures, Row, RunFailed, Scenario
+from benchmarks.support.versions import prepare_sources
 from benchmarks.support.worker_command import TIMEOUT_S, environment
 
 LAST_RELEASE = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"][-1]
@@ -36,13 +32,10 @@ class Versions:
     """One long-lived process and ledger for each version and database."""
 
     def __init__(self, context: Context) -> None:
-        archive = subprocess.check_output(["git", "archive", "--format=zip", "-0", RELEASE_COMMIT, "src"], cwd=ROOT)
-        ZipFile(io.BytesIO(archive)).extractall(context.folder)
+        sources = prepare_sources(RELEASE_COMMIT, context.folder)
         self._context = context
-        self._sources = {"current": ROOT / "src", "release": context.folder / "src"}
+        self._sources = {"current": sources["current"], "release": sources["baseline"]}
         self._children: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
-        for source in self._sources.values():
-            compileall.compile_dir(source, quiet=1)
 
     def measure(self, database: str, version: str) -> Figures:
         if (database, version) not in self._children:
@@ -54,15 +47,14 @@ class Versions:
         if not select.select([child.stdout], [], [], TIMEOUT_S)[0]:
             raise RunFailed(f"a round took over {TIMEOUT_S} s")
         figures = json.loads(child.stdout.readline())
-        if not Path(figures["module"]).is_relative_to(source):
-            raise RunFailed(f"redrive was imported from {figures['module']} instead of {source}")
+        source.check_imported(figures["module"])
         return figures
 
     def _start(self, database: str, version: str) -> subprocess.Popen[bytes]:
         context = self._context
         url = context.stack.enter_context(context.ledger_url(database))
         command = [sys.executable, "-m", "benchmarks.release.child", url, str(context.scaled(JOBS))]
-        env = environment(PYTHONPATH=f"{self._sources[version]}{os.pathsep}{ROOT}")
+        env = environment(PYTHONPATH=self._sources[version].python_path)
         child = subprocess.Popen(
             command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, cwd=context.folder
         )

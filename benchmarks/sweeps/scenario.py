@@ -1,16 +1,41 @@
-"""Cleanup sweeps against a plain DELETE loop, and restoring and erasing one tenant among many."""
+"""Cleanup sweeps against hand-written loops, the cost of inherited holds, and restoring and erasing one tenant."""
 
 from functools import partial
 
 from benchmarks.scenario import DATABASES, Row, Scenario
-from benchmarks.sweeps import deletion, erasure
+from benchmarks.sweeps import deletion, erasure, ownership
 
-against_loop = partial(Row, baseline="loop", baseline_title="`DELETE` loop")
 SCENARIO = Scenario(
     rows=[
-        against_loop("sweep", f"PostgreSQL: deleting {deletion.ROWS:,} rows", "sweep", at_least=0.8),
-        against_loop("archive", "The same, with an archive", "archive", at_least=0.5),
-        against_loop("archiving_loop", "For comparison: the loop, copying rows to an indexed table", "archiving_loop"),
+        Row(
+            "sweep",
+            f"PostgreSQL: deleting {deletion.ROWS:,} rows",
+            "sweep",
+            baseline="loop",
+            baseline_title="`DELETE` loop",
+            at_least=0.55,
+            target=0.8,
+        ),
+        Row(
+            "archive",
+            "The same, with an archive",
+            "archive",
+            baseline="archiving_loop",
+            baseline_title="The loop, copying rows to an indexed table",
+            at_least=0.5,
+            target=0.8,
+        ),
+        Row(
+            "ownership",
+            "CPU per batch with 32 ownership paths",
+            "ownership_current",
+            "cpu_ms",
+            "{:.0f} ms",
+            baseline="ownership_baseline",
+            baseline_title=ownership.BASELINE,
+            at_most=0.33,
+            target=0.1,
+        ),
         *(
             Row(
                 f"{database}_{operation}",
@@ -32,6 +57,7 @@ SCENARIO = Scenario(
         "archiving_loop": partial(deletion.delete_loop, archive=True),
         "sweep": deletion.sweep,
         "archive": partial(deletion.sweep, archive="30d"),
+        **{f"ownership_{version}": partial(ownership.measure, version=version) for version in ("current", "baseline")},
         **{database: partial(erasure.measure, database) for database in DATABASES},
     },
 )

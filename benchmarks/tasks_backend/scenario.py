@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import compileall
-import io
 import json
 import os
 import subprocess
@@ -13,13 +11,13 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 from unittest.mock import patch
-from zipfile import ZipFile
 
 from psycopg.conninfo import conninfo_to_dict
 
-from benchmarks.scenario import ROOT, Context, Figures, Row, Scenario
+from benchmarks.scenario import Context, Figures, Row, Scenario
 from benchmarks.support.delay_proxy import delayed
 from benchmarks.support.measure import Meter
+from benchmarks.support.versions import prepare_sources
 from benchmarks.support.worker_command import environment, running, start_times, wait_until
 
 BASELINE = "13a99361"
@@ -32,19 +30,15 @@ class Sources:
     """The two versions of redrive."""
 
     def __init__(self, context: Context) -> None:
-        archive = subprocess.check_output(["git", "archive", "--format=zip", "-0", BASELINE, "src"], cwd=ROOT)
-        ZipFile(io.BytesIO(archive)).extractall(context.folder)
         self._context = context
-        self._paths = {"current": ROOT / "src", "baseline": context.folder / "src"}
-        for path in self._paths.values():
-            compileall.compile_dir(path, quiet=1)
+        self._sources = prepare_sources(BASELINE, context.folder)
 
     def measure(self, version: str) -> Figures:
         with (
             self._context.database() as url,
             delayed(port := int(str(conninfo_to_dict(url)["port"])), ROUND_TRIP_S) as delayed_port,
             tempfile.TemporaryDirectory(dir=self._context.folder) as folder,
-            patch.dict(os.environ, PYTHONPATH=f"{self._paths[version]}{os.pathsep}{ROOT}"),
+            patch.dict(os.environ, PYTHONPATH=self._sources[version].python_path),
             Meter(url) as meter,
         ):
             return self._run(Path(folder), url.replace(f":{port}/", f":{delayed_port}/"), meter)
