@@ -8,7 +8,9 @@ import pytest
 import sqlalchemy as sa
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
+from redrive.cleanup.graph import OwnerStep, TableLink
 from redrive.cleanup.holds import unheld
+from redrive.cleanup.joins import any_owner, owners
 from redrive.cleanup.options import build
 from redrive.cleanup.policy import Child
 from redrive.cleanup.references import ForeignKeys, check_children, keeping_cases, known_as
@@ -48,3 +50,21 @@ def test_deprecated_sweep_query_helpers_still_respect_legal_holds_and_delete_chi
         assert db.scalars(*rows.lock_children(child, [3])).all() == [3]
         db.execute(*rows.remove_children(child, [3]))
     assert swept.notes("line") == [1, 2]
+
+
+@pytest.mark.slow
+def test_earlier_owner_joins_find_the_owners_of_rows(swept: Swept) -> None:
+    swept.make()
+    swept.do(
+        "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note)",
+        "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
+        "INSERT INTO line VALUES (7, 1), (8, 2)",
+    )
+    step = OwnerStep((TableLink("line", ("note",), "note", ("id",)),))
+    with swept.app(notes={**POLICY, "holds": False}) as app, swept.engine.connect() as db:
+        graph = read_schema(db, app.sweeps.policy("notes"))
+        line = graph.table("line")
+        note, owns_line = owners(graph, step, line, line.c.id == 8)
+        assert db.scalars(sa.select(note.c.id).where(owns_line)).all() == [2]
+        is_owned = any_owner(graph, line, [step], lambda owner: owner.c.id == 1)
+        assert db.scalars(sa.select(line.c.id).where(is_owned)).all() == [7]

@@ -99,9 +99,9 @@ class _OwnerWalk:
             row = graph.table(stop.step.parent).alias()
             references, result = _onward_references(row, stop.owners), evaluate(stop, row)
             self.is_chain |= stop.step.recursive or bool(references)
-            query = sa.select(*_labelled(references if result is None else [*references, result]))
-            query = query.with_for_update(read=True) if lock else query
-            cte = self._add_cte(self._look_up(stop.step, self._merge_arrivals(stop), row, query), stop.owners)
+            lookup: sa.Select[Any] = sa.select(*_labelled(references if result is None else [*references, result]))
+            lookup = lookup.with_for_update(read=True) if lock else lookup
+            cte = self._add_cte(self._look_up(stop.step, self._merge_arrivals(stop), row, lookup), stop.owners)
             self.results += list(cte.c)[len(references) :]
 
     def _add_cte(self, query: sa.Select[Any], owners: Sequence[Owner]) -> sa.CTE:
