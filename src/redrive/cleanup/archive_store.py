@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
+import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -216,8 +217,12 @@ def delete_rows(db: Connection, part: StoredPart, numbers: Collection[int]) -> N
 
 
 def new_part_id() -> int:
-    """Return a random ID. A sequence would fall behind on a logical replica."""
-    return secrets.randbits(63)
+    """Return a random ID that begins with the time, because appending to an index is faster than inserting into it.
+
+    The time wraps around every two years. A sequence would fall behind on a logical replica.
+    """
+    milliseconds = time.time_ns() // 1_000_000 % 2**36
+    return milliseconds << 27 | secrets.randbits(27)
 
 
 def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Row]) -> list[RecordKey]:
