@@ -26,7 +26,7 @@ from manual_lists import manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
 from redrive.bridge import settings as queue_settings
-from redrive.cleanup import options as cleanup_options
+from redrive.cleanup.policies import options as cleanup_options
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
 from redrive.cli.main import application
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS

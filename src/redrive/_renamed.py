@@ -155,7 +155,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "redrive.bridge.letters.source": {"Source": "DeadLetterSource"},
     "redrive.bridge.outbox": {"SENDERS": "MAX_BATCHES_IN_FLIGHT"},
     "redrive.bridge.settings": {"Kind": "BrokerKind"},
-    "redrive.cleanup.admission": {
+    "redrive.cleanup.runs.admission": {
         "AHEAD": "MAX_CLOCK_SKEW",
         "BORDERS": "MAX_BOUNDARIES",
         "CHUNK": "CHUNK_SIZE",
@@ -165,7 +165,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Partition": "SweepPartition",
         "admit": "admit_sweep",
     },
-    "redrive.cleanup.batch": {
+    "redrive.cleanup.deletion.batch": {
         "Batch": "BatchResult",
         "DIFFERS": "POLICY_MISMATCH",
         "Result": "PartitionResult",
@@ -173,8 +173,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "left_to_others": "handover_delay_us",
         "take": "process_batch",
     },
-    "redrive.cleanup.check": {"Finding": "PolicyFinding", "SAMPLE": "SAMPLE_SIZE", "look": "check_policy"},
-    "redrive.cleanup.cleaner": {
+    "redrive.cleanup.checks.check": {"Finding": "PolicyFinding", "SAMPLE": "SAMPLE_SIZE", "look": "check_policy"},
+    "redrive.cleanup.deletion.cleaner": {
         "BATCH_S": "TARGET_BATCH_S",
         "FIRST": "FIRST_BATCH_SIZE",
         "IN_THE_WAY": "MAX_LOCK_CONFLICTS",
@@ -185,7 +185,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "WAIT": "UNHEALTHY_DELAY",
         "not_here": "defer_to_other_worker",
     },
-    "redrive.cleanup.columns": {
+    "redrive.cleanup.database.columns": {
         "comparable": "are_comparable",
         "equal": "columns_equal",
         "filtered": "filtered_alias",
@@ -195,47 +195,50 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "types_of": "read_column_types",
         "uncut": "without_length",
     },
-    "redrive.cleanup.conditions": {"Conditions.under": "descends_from", "Conditions.unflagged": "not_held_conditions"},
-    "redrive.cleanup.confirmation": {"grant": "confirm_sweep", "pending": "load_unconfirmed_sweep"},
-    "redrive.cleanup.counting": {"Due": "TenantBacklog"},
-    "redrive.cleanup.custom_partitions": {"CHUNK": "CHUNK_SIZE"},
-    "redrive.cleanup.graph": {"Graph.may_do": "can_continue_sweep", "Link": "TableLink"},
-    "redrive.cleanup.health": {"worry": "find_health_problem"},
-    "redrive.cleanup.holds": {"flagged": "has_hold_flag", "names_row": "refers_to_row"},
-    "redrive.cleanup.identifiers": {
+    "redrive.cleanup.legal_holds.conditions": {
+        "Conditions.under": "descends_from",
+        "Conditions.unflagged": "not_held_conditions",
+    },
+    "redrive.cleanup.runs.confirmation": {"grant": "confirm_sweep", "pending": "load_unconfirmed_sweep"},
+    "redrive.cleanup.runs.counting": {"Due": "TenantBacklog"},
+    "redrive.cleanup.selection.custom_partitions": {"CHUNK": "CHUNK_SIZE"},
+    "redrive.cleanup.catalog.graph": {"Graph.may_do": "can_continue_sweep", "Link": "TableLink"},
+    "redrive.cleanup.deletion.health": {"worry": "find_health_problem"},
+    "redrive.cleanup.legal_holds.holds": {"flagged": "has_hold_flag", "names_row": "refers_to_row"},
+    "redrive.cleanup.database.identifiers": {
         "folded": "normalized_id_sql",
         "normalised": "normalize_id",
         "spellings": "uuid_notations",
     },
-    "redrive.cleanup.impact": {"measure": "measure_impact", "percent": "format_percent"},
-    "redrive.cleanup.ledger_retention": {
+    "redrive.cleanup.selection.impact": {"measure": "measure_impact", "percent": "format_percent"},
+    "redrive.cleanup.reports.ledger_retention": {
         "ends": "counts_by_state",
         "is_one": "is_retention_run",
         "latest": "list_runs",
         "show": "get_run",
     },
-    "redrive.cleanup.monitor": {"CHEAP_S": "FAST_COUNT_S", "REUSE": "CACHE_FACTOR", "WAIT_S": "MAX_WAIT_S"},
+    "redrive.cleanup.reports.monitor": {"CHEAP_S": "FAST_COUNT_S", "REUSE": "CACHE_FACTOR", "WAIT_S": "MAX_WAIT_S"},
     "redrive.cleanup.page": {"SHOWN": "MAX_TENANTS_SHOWN"},
-    "redrive.cleanup.policy": {
+    "redrive.cleanup.policies.policy": {
         "BATCH": "DEFAULT_BATCH_SIZE",
         "PARTITION": "DEFAULT_PARTITION_SIZE",
         "SHORTEST": "MIN_RETENTION",
         "terms": "format_terms",
     },
-    "redrive.cleanup.privileges": {
+    "redrive.cleanup.checks.privileges": {
         "Need": "RequiredPrivilege",
         "missing": "find_missing_privileges",
         "to_count": "count_privileges",
         "to_resolve": "inspection_privileges",
         "to_sweep": "sweep_privileges",
     },
-    "redrive.cleanup.references": {
+    "redrive.cleanup.catalog.references": {
         "Catalog": "SchemaCatalog",
         "SchemaCatalog.known_as": "canonical_name",
         "SchemaCatalog.required": "not_null_columns",
     },
-    "redrive.cleanup.removal": {"Removed": "RemovedRows"},
-    "redrive.cleanup.report": {
+    "redrive.cleanup.deletion.removal": {"Removed": "RemovedRows"},
+    "redrive.cleanup.reports.report": {
         "PAGE": "PAGE_SIZE",
         "Proof": "ReceiptVerification",
         "broken": "describe_failed_partition",
@@ -245,7 +248,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "tenants": "tenant_results",
         "view": "build_sweep_view",
     },
-    "redrive.cleanup.rows": {
+    "redrive.cleanup.selection.rows": {
         "Rows.among_keys": "matches_keys",
         "Rows.border": "boundary_query",
         "Rows.choose": "lock_next_query",
@@ -262,19 +265,19 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "built_once": "cached_statement",
         "key_of": "row_key",
     },
-    "redrive.cleanup.scope": {
+    "redrive.cleanup.policies.scope": {
         "Counts": "ExpiredRowCounts",
         "Scope.beyond": "starting_after",
         "Scope.of": "for_partition",
     },
-    "redrive.cleanup.survey": {"Survey": "SweepSurvey", "survey": "count_sweep_rows"},
+    "redrive.cleanup.selection.survey": {"Survey": "SweepSurvey", "survey": "count_sweep_rows"},
     "redrive.cleanup.sweeps": {
         "Due": "TenantBacklog",
         "Sweeps.broken": "describe_failure",
         "Sweeps.problem": "describe_problem",
     },
-    "redrive.cleanup.tables": {"keeping_locks": "preserve_locks"},
-    "redrive.cleanup.target": {
+    "redrive.cleanup.database.tables": {"keeping_locks": "preserve_locks"},
+    "redrive.cleanup.selection.target": {
         "IDLE_MS": "IDLE_TIMEOUT_MS",
         "KNOWN_S": "SCHEMA_CACHE_TTL_S",
         "LEAVES": "WRITER_PAUSE_RATIO",
@@ -293,13 +296,13 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "refusal": "describe_violation",
         "resized": "adjust_batch_size",
     },
-    "redrive.cleanup.times": {
+    "redrive.cleanup.database.times": {
         "before": "is_before",
         "now": "database_now",
         "since": "is_at_or_after",
         "unless": "is_not_true",
     },
-    "redrive.cleanup.validation": {"Allowed": "AllowedTypes"},
+    "redrive.cleanup.catalog.validation": {"Allowed": "AllowedTypes"},
     "redrive.cli.command": {
         "ALWAYS": "COMMON_SETTINGS",
         "Command": "CliCommand",

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from redrive.auth.tokens import Tokens
     from redrive.bridge.health import QueueStatus
     from redrive.bridge.settings import QueueSettings
-    from redrive.cleanup.policy import RetentionPolicy
+    from redrive.cleanup.policies.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
     from redrive.config import alert_target
     from redrive.config import limits as limit_settings
@@ -335,7 +335,7 @@ class Redrive(
 
     def diagnose(self) -> Diagnosis:
         """Search for endless retry loops and for sweep archives that will not be erased, as ``redrive doctor`` does."""
-        from redrive.cleanup.stranded_archives import find_stranded_archives
+        from redrive.cleanup.archives.stranded_archives import find_stranded_archives
         from redrive.doctor.ledger import examine_ledger, with_stranded_archives
 
         findings = find_stranded_archives(self.cleanup_policies.known)

@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.support.swept_support import POLICY, Swept
 
-from redrive.cleanup.survey import SweepSurvey, count_sweep_rows
+from redrive.cleanup.selection.survey import SweepSurvey, count_sweep_rows
 
 OLD, FUTURE = "2020-01-01 00:00:00", "2999-01-01 00:00:00"
 NOTES = {**POLICY, "holds": False}

@@ -8,14 +8,14 @@ import pytest
 import sqlalchemy as sa
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
-from redrive.cleanup.graph import OwnerStep, TableLink
-from redrive.cleanup.holds import unheld
-from redrive.cleanup.joins import any_owner, owners
-from redrive.cleanup.options import build
-from redrive.cleanup.policy import Child
-from redrive.cleanup.references import ForeignKeys, check_children, keeping_cases, known_as
-from redrive.cleanup.rows import Rows
-from redrive.cleanup.schema import Schema, columns_of, read_schema, with_sources_here
+from redrive.cleanup.catalog.graph import OwnerStep, TableLink
+from redrive.cleanup.catalog.joins import any_owner, owners
+from redrive.cleanup.catalog.references import ForeignKeys, check_children, keeping_cases, known_as
+from redrive.cleanup.catalog.schema import Schema, columns_of, read_schema, with_sources_here
+from redrive.cleanup.legal_holds.holds import unheld
+from redrive.cleanup.policies.options import build
+from redrive.cleanup.policies.policy import Child
+from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
 

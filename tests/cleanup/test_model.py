@@ -12,7 +12,7 @@ from tests.cleanup.model_tables import CASCADE, FLAG, FUTURE, ID, NOTES, OLD, UN
 from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, Swept
 
-from redrive.cleanup.tables import PARTITION
+from redrive.cleanup.database.tables import PARTITION
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-keeps-what-is-held")]
 

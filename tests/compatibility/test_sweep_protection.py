@@ -17,7 +17,7 @@ from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
-from redrive.cleanup.batch import POLICY_MISMATCH
+from redrive.cleanup.deletion.batch import POLICY_MISMATCH
 from redrive.domain.units import MINUTE
 
 pytestmark = [pytest.mark.full, pytest.mark.promise("upgrade-deletes-no-more")]

@@ -14,7 +14,7 @@ from tests.support.commands import COMMANDS
 from tests.support.pages import ROOT, keys, section
 
 from redrive.bridge import settings as queues
-from redrive.cleanup import options as cleanup
+from redrive.cleanup.policies import options as cleanup
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
 from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, READERS, Settings, flag_name, load

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from tests.support.wording import mentions
 
-from redrive.cleanup.options import OPTIONS as CLEANUP_OPTIONS
+from redrive.cleanup.policies.options import OPTIONS as CLEANUP_OPTIONS
 from redrive.config.limits import format_table
 from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_var_name, flag_name, load
 from redrive.domain.breaker import BreakerRules

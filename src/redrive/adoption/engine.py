@@ -16,7 +16,7 @@ from redrive.adoption import guards, sweeps
 from redrive.adoption.records import EnvironmentChange
 from redrive.adoption.rules import STEPS
 from redrive.adoption.steps import Adoption, count_active_records
-from redrive.cleanup.known_policies import KnownPolicies
+from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.values import check_label, check_reason, check_slug
 from redrive.errors import Conflict

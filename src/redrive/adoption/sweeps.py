@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_tables import ARCHIVE, OUTBOX, are_installed
-from redrive.cleanup.cancellation import cancel_sweep
-from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.policy_records import blank_policy, read_records
-from redrive.cleanup.tables import PARTITION, SWEEP, check_schema_access, dialect_of
-from redrive.cleanup.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.catalog.policy_records import blank_policy, read_records
+from redrive.cleanup.database.archive_tables import ARCHIVE, OUTBOX, are_installed
+from redrive.cleanup.database.tables import PARTITION, SWEEP, check_schema_access, dialect_of
+from redrive.cleanup.runs.cancellation import cancel_sweep
+from redrive.cleanup.selection.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
 from redrive.errors import Conflict, RedriveError
 from redrive.process.shared_objects import create_dicts
 

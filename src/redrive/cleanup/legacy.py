@@ -12,16 +12,16 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
-from redrive.cleanup.columns import TEXT, Types, any_row, is_typed, parameter, table_clause
-from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection
-from redrive.cleanup.holds import held
-from redrive.cleanup.identifiers import normalized_id_sql
-from redrive.cleanup.indexes import create_index as create_index
-from redrive.cleanup.joins import Test
-from redrive.cleanup.owner_walk import WalkOrigin, any_held_owner
-from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, RowHold, as_tuple
-from redrive.cleanup.references import ForeignKey, SchemaCatalog
-from redrive.cleanup.schema import read_schema
+from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection
+from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.catalog.owner_walk import WalkOrigin, any_held_owner
+from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
+from redrive.cleanup.catalog.schema import read_schema
+from redrive.cleanup.checks.indexes import create_index as create_index
+from redrive.cleanup.database.columns import TEXT, Types, any_row, is_typed, parameter, table_clause
+from redrive.cleanup.database.identifiers import normalized_id_sql
+from redrive.cleanup.legal_holds.holds import held
+from redrive.cleanup.policies.policy import Holds, HoldSource, RetentionPolicy, RowHold, as_tuple
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +183,7 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
 def missing_indexes(catalog: SchemaCatalog, graph: Graph) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
     """Yield each missing ordinary index: the table, its ideal columns and the required ones.
 
-    Superseded by :func:`redrive.cleanup.indexes.missing_indexes`, which also consults the query planner.
+    Superseded by :func:`redrive.cleanup.checks.indexes.missing_indexes`, which also consults the query planner.
     """
     for table, columns, required_count in graph.indexes():
         required = columns[:required_count]

@@ -12,35 +12,44 @@ from typing import Any
 
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup import archive_report, confirmation, ledger_retention, listing, report
-from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
-from redrive.cleanup.archive_tables import tables_for
-from redrive.cleanup.backups import check_backups
-from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
-from redrive.cleanup.check import PolicyFinding, by_severity
-from redrive.cleanup.cleaner import Cleaner
-from redrive.cleanup.counting import TenantBacklog as TenantBacklog
-from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
-from redrive.cleanup.explain import explain
-from redrive.cleanup.forecast import Forecast, forecast
-from redrive.cleanup.former_databases import find_abandoned_archives, forget_former_databases
-from redrive.cleanup.impact import Impact, short_period
-from redrive.cleanup.known_policies import KnownPolicies, unknown_policy
-from redrive.cleanup.lifecycle import Lifecycle
-from redrive.cleanup.monitor import Monitor
-from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.readiness import Readiness
-from redrive.cleanup.rehearsal import PolicyRehearsal, rehearse_policy
-from redrive.cleanup.removal import first_statement
-from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
-from redrive.cleanup.requested_erasure import ArchiveErasure, ArchiveErasureReport
-from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
-from redrive.cleanup.restore_options import RestoreOptions
-from redrive.cleanup.rows import Scope
-from redrive.cleanup.stranded_archives import find_stranded_archives
-from redrive.cleanup.suggest import suggest
-from redrive.cleanup.tables import check_installed
-from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
+from redrive.cleanup.archives import archive_report
+from redrive.cleanup.archives.former_databases import find_abandoned_archives, forget_former_databases
+from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
+from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
+from redrive.cleanup.archives.stranded_archives import find_stranded_archives
+from redrive.cleanup.checks.check import PolicyFinding, by_severity
+from redrive.cleanup.checks.explain import explain
+from redrive.cleanup.checks.suggest import suggest
+from redrive.cleanup.database.archive_tables import tables_for
+from redrive.cleanup.database.tables import check_installed
+from redrive.cleanup.deletion.cleaner import Cleaner
+from redrive.cleanup.deletion.removal import first_statement
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.reports import ledger_retention, listing, report
+from redrive.cleanup.reports.forecast import Forecast, forecast
+from redrive.cleanup.reports.monitor import Monitor
+from redrive.cleanup.reports.report import (
+    ReceiptVerification,
+    Standing,
+    SweepView,
+    TenantView,
+    awaits_confirmation,
+    load_sweep,
+)
+from redrive.cleanup.restores.restore import Restore, RestoreReport, stop_partitions
+from redrive.cleanup.restores.restore_options import RestoreOptions
+from redrive.cleanup.runs import confirmation
+from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
+from redrive.cleanup.runs.cancellation import cancel_sweep, reopen_sweep
+from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
+from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
+from redrive.cleanup.selection.impact import Impact, short_period
+from redrive.cleanup.selection.rows import Scope
+from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
+from redrive.cleanup.setup.backups import check_backups
+from redrive.cleanup.setup.lifecycle import Lifecycle
+from redrive.cleanup.setup.readiness import Readiness
+from redrive.cleanup.setup.rehearsal import PolicyRehearsal, rehearse_policy
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog

@@ -12,16 +12,16 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_access import protect_archive
-from redrive.cleanup.archive_migration import migrate_next
-from redrive.cleanup.archive_tables import are_installed, tables_for
-from redrive.cleanup.erasure import Eraser
-from redrive.cleanup.history import delete_oldest_sweep
-from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.outbox_relay import JobQueue, relay_next
-from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.readiness import Readiness
-from redrive.cleanup.target import SweptDatabase, error_summary, translate_errors
+from redrive.cleanup.archives.archive_access import protect_archive
+from redrive.cleanup.archives.archive_migration import migrate_next
+from redrive.cleanup.archives.erasure import Eraser
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.database.archive_tables import are_installed, tables_for
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.runs.history import delete_oldest_sweep
+from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
+from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
+from redrive.cleanup.setup.readiness import Readiness
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import try_acquire_turn

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime, timedelta
 
-    from redrive.cleanup.check import PolicyFinding
-    from redrive.cleanup.forecast import Forecast
-    from redrive.cleanup.impact import Impact
-    from redrive.cleanup.rehearsal import PolicyRehearsal
-    from redrive.cleanup.report import ReceiptVerification, SweepView, TenantView
-    from redrive.cleanup.restore import RestoreReport
+    from redrive.cleanup.checks.check import PolicyFinding
+    from redrive.cleanup.reports.forecast import Forecast
+    from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
+    from redrive.cleanup.restores.restore import RestoreReport
+    from redrive.cleanup.selection.impact import Impact
+    from redrive.cleanup.setup.rehearsal import PolicyRehearsal
     from redrive.cleanup.sweeps import TenantBacklog
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Rate

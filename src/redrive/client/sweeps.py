@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from redrive.cleanup.report import SweepView, TenantView
+from redrive.cleanup.reports.report import SweepView, TenantView
 from redrive.cleanup.sweeps import Sweeps, TenantBacklog
 from redrive.client.http import format_path
 from redrive.client.records import decode_record

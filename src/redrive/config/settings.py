@@ -49,7 +49,7 @@ from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
-    from redrive.cleanup.policy import RetentionPolicy
+    from redrive.cleanup.policies.policy import RetentionPolicy
     from redrive.config.alert_target import AlertTarget
     from redrive.domain.schedule import Schedule
     from redrive.webhooks.endpoint_template import EndpointTemplate
@@ -108,7 +108,7 @@ def _parse_schedules(table: Mapping[str, Any]) -> Mapping[str, Schedule]:
 
 
 def _parse_policies(table: Mapping[str, Any]) -> Mapping[str, RetentionPolicy]:
-    from redrive.cleanup.options import parse_policies
+    from redrive.cleanup.policies.options import parse_policies
 
     return parse_policies(table)
 

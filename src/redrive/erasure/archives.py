@@ -7,11 +7,11 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_tables import OUTBOX, are_installed
-from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.positions import close_tenant_partitions
-from redrive.cleanup.requested_erasure import ArchiveErasure, ArchiveErasureReport
-from redrive.cleanup.tables import PARTITION
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
+from redrive.cleanup.database.archive_tables import OUTBOX, are_installed
+from redrive.cleanup.database.tables import PARTITION
+from redrive.cleanup.runs.positions import close_tenant_partitions
 from redrive.erasure.records import ErasureRemainder, ErasureStepResult
 
 _CALL_S: Final = 1.0

@@ -7,8 +7,8 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup.archive_tables import tables_for
-from redrive.cleanup.known_policies import KnownPolicies
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.database.archive_tables import tables_for
 from redrive.domain.actor import Role
 from redrive.domain.values import check_reason
 from redrive.erasure.engine import TenantEraser

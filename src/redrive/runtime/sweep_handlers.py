@@ -9,14 +9,14 @@ from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from redrive.cleanup.admission import HANDLER, SweepPartition
-from redrive.cleanup.cleaner import UnknownPolicy, defer_to_other_worker
-from redrive.cleanup.known_policies import KnownPolicies
-from redrive.cleanup.options import parse_policies
-from redrive.cleanup.outbox_relay import JobQueue
-from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.deletion.cleaner import UnknownPolicy, defer_to_other_worker
+from redrive.cleanup.policies.options import parse_policies
+from redrive.cleanup.policies.policy import RetentionPolicy, with_shared_sources
+from redrive.cleanup.runs.admission import HANDLER, SweepPartition
+from redrive.cleanup.runs.outbox_relay import JobQueue
+from redrive.cleanup.selection.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.sweeps import Sweeps
-from redrive.cleanup.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.upkeep import SweepMaintenance
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP

@@ -13,7 +13,7 @@ from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
-from redrive.cleanup.report import SweepView, TenantView
+from redrive.cleanup.reports.report import SweepView, TenantView
 from redrive.cleanup.sweeps import Sweeps as SweepService  # Sweeps is a released alias here
 from redrive.cleanup.sweeps import TenantBacklog
 from redrive.domain.values import utc_us

@@ -9,8 +9,8 @@ from importlib.resources import files
 from string import Template
 from typing import Final
 
-from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.report import ReceiptVerification, SweepView, TenantView
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import DAY
 from redrive.ledger.times import format_iso, format_span

@@ -67,7 +67,7 @@ def check(
 
     Exits with 5 if a policy has an error that prevents sweeps, or fails its rehearsal.
     """
-    from redrive.cleanup.check import by_severity
+    from redrive.cleanup.checks.check import by_severity
 
     sweeps = session.backend(handlers=True).sweeps
     findings = sweeps.check(policy)

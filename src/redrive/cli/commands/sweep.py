@@ -24,8 +24,8 @@ from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
-    from redrive.cleanup.forecast import Forecast
-    from redrive.cleanup.report import SweepView, TenantView
+    from redrive.cleanup.reports.forecast import Forecast
+    from redrive.cleanup.reports.report import SweepView, TenantView
     from redrive.cleanup.sweeps import TenantBacklog
     from redrive.client.protocols import SweepsProtocol
 

@@ -15,9 +15,9 @@ from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
-    from redrive.cleanup.archive_report import ArchiveView
-    from redrive.cleanup.impact import Impact
-    from redrive.cleanup.restore import RestoreReport
+    from redrive.cleanup.archives.archive_report import ArchiveView
+    from redrive.cleanup.restores.restore import RestoreReport
+    from redrive.cleanup.selection.impact import Impact
 
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]
@@ -86,7 +86,7 @@ def restore(
 
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
-    from redrive.cleanup.restore_triggers import CHOICE_HINT, require_choice
+    from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, require_choice
 
     output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {

@@ -13,7 +13,7 @@ from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
-    from redrive.cleanup.requested_erasure import ArchiveErasureReport
+    from redrive.cleanup.archives.requested_erasure import ArchiveErasureReport
 
 EXIT_REMAINING = 5
 

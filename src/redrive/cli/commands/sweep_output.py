@@ -9,9 +9,9 @@ from redrive.cli.output import Output, format_utc, plural
 from redrive.ledger.times import format_span
 
 if TYPE_CHECKING:
-    from redrive.cleanup.check import PolicyFinding
-    from redrive.cleanup.impact import Impact
-    from redrive.cleanup.rehearsal import PolicyRehearsal
+    from redrive.cleanup.checks.check import PolicyFinding
+    from redrive.cleanup.selection.impact import Impact
+    from redrive.cleanup.setup.rehearsal import PolicyRehearsal
 
 
 def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:
@@ -46,8 +46,8 @@ def print_rehearsal(out: Output, rehearsal: PolicyRehearsal) -> None:
 
 def print_impact(out: Output, impact: Impact) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
-    from redrive.cleanup.impact import format_percent
-    from redrive.cleanup.periods import describe_invalid_periods
+    from redrive.cleanup.catalog.periods import describe_invalid_periods
+    from redrive.cleanup.selection.impact import format_percent
 
     exception = ", except for tenants with their own period" if impact.tenant_periods else ""
     period = f" (keep {format_span(impact.keep_us)})" if impact.keep_us else ""

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.cleanup.report import SweepView, TenantView
+from redrive.cleanup.reports.report import SweepView, TenantView
 from redrive.console.formatting import Badge, capitalize_first, clock, format_duration, format_relative_time, plural
 from redrive.console.pages.home import Headline
 from redrive.console.paging import paginate

@@ -1,0 +1,1 @@
+"""The stored form of archived rows and of the outbox."""

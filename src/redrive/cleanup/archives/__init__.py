@@ -1,0 +1,1 @@
+"""Archive deleted rows, search the archives, and erase them when they expire or on request."""

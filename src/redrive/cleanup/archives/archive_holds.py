@@ -1,0 +1,55 @@
+"""Pass legal holds from archived records to the records that they own, which can be in other batches."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_storage.archive_format import RecordKey
+from redrive.cleanup.archives.expiring_batch import ExpiringBatch
+from redrive.cleanup.database.archive_tables import ARCHIVE
+
+BatchOpener = Callable[[Connection, sa.Row[Any]], ExpiringBatch | None]
+_Vertex = TypeVar("_Vertex")
+
+
+def find_held(db: Connection, first: ExpiringBatch, open_batch: BatchOpener, *, lock: bool) -> set[RecordKey]:
+    """Return a batch's held records, following their owners through other batches."""
+    batches: dict[str, ExpiringBatch | None] = {first.header.id: first}
+    held: set[tuple[str, RecordKey]] = set()
+    heirs = defaultdict[tuple[str, RecordKey], set[tuple[str, RecordKey]]](set)
+    pending = [first]
+    for batch in pending:
+        if lock:
+            batch.lock_holds()
+        owners = batch.archived_owners()
+        new_ids = {owner.batch.id for _, owner in owners} - set(batches)
+        headers = sa.select(ARCHIVE).where(ARCHIVE.c.id.in_(new_ids)).order_by(ARCHIVE.c.number)
+        for header in db.execute(headers.with_for_update(read=True) if lock else headers).all() if new_ids else ():
+            batches[header.id] = open_batch(db, header)
+        pending += filter(None, map(batches.get, new_ids))
+        if lock and new_ids:  # an owner may have been restored before its batch was locked
+            batch.lock_holds()
+        for record, owner in owners:
+            with suppress(KeyError):  # the owner has just been restored or erased
+                if owner_batch := batches[owner.batch.id]:
+                    owner_record = owner_batch.stored.record_of(owner.part, owner.number)
+                    heirs[owner.batch.id, owner_record].add((batch.header.id, record))
+        held |= {(batch.header.id, record) for record in batch.held_records()}
+    return {record for batch_id, record in reachable(held, heirs) if batch_id == first.header.id}
+
+
+def reachable(start: Iterable[_Vertex], edges: Mapping[_Vertex, set[_Vertex]]) -> set[_Vertex]:
+    """Return the vertices in ``start``, and all those that their edges lead to."""
+    reached = set(start)
+    pending = list(reached)
+    while pending:
+        successors = edges.get(pending.pop(), set()) - reached
+        reached |= successors
+        pending += successors
+    return reached

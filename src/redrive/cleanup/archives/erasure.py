@@ -1,0 +1,129 @@
+"""Erase archived records, unless a legal hold protects them or another archived record refers to them.
+
+As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_storage import outbox
+from redrive.cleanup.archive_storage.archive_format import Part, RecordKey, use_exact_text
+from redrive.cleanup.archive_storage.archive_store import StoredBatch, paginate_rows, read_entries, read_rows
+from redrive.cleanup.archives.archive_graphs import ArchiveGraph, resolve_archive
+from redrive.cleanup.archives.archive_holds import find_held, reachable
+from redrive.cleanup.archives.claims import claim, next_due
+from redrive.cleanup.archives.expiring_batch import ExpiringBatch
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.database.archive_tables import ARCHIVE
+from redrive.cleanup.database.tables import own_time
+from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
+from redrive.cleanup.selection.target import SCHEMA_CACHE_TTL_S, SweptDatabase
+from redrive.domain.units import HOUR
+
+RECHECK_US: Final = HOUR
+"""The interval at which held records are examined again."""
+_log = logging.getLogger("redrive.cleanup")
+
+
+class ErasedRecords(NamedTuple):
+    """The outcome for the selected records of one batch."""
+
+    erased: set[RecordKey]
+    held: set[RecordKey]
+    needed: set[RecordKey]
+    """The records that stay because another archived record refers to them."""
+    withheld_jobs: int = 0
+    """The number of ``after_delete`` jobs that were dropped because their row's key was reused."""
+
+
+class Eraser:
+    """Erases archives in one database, for one thread.
+
+    Methods raise :class:`ConfigError` or a database error if legal holds cannot be evaluated.
+    """
+
+    def __init__(self, known: KnownPolicies, target: SweptDatabase) -> None:
+        self._known, self._target = known, target
+        self._graphs: dict[tuple[str, ...], ArchiveGraph] = {}
+        self._graphs_expire_at = 0.0
+
+    def erase_next(self, policy: RetentionPolicy) -> bool:
+        """Erase the unprotected records of one of a policy's expired batches. Returns whether there was a batch."""
+        with self._target.read_transaction() as db:
+            if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
+                return False
+        # The claim commits separately, so that a batch that keeps failing does not stay first in line.
+        with self._target.write_transaction() as db:
+            claimed = claim(db, ARCHIVE, [policy.name])
+        if claimed is None:
+            return False
+        with self._target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+            if header := db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).first():
+                self.erase(db, header, due_at=own_time(db) + RECHECK_US)
+        return True
+
+    def erase(
+        self, db: Connection, header: sa.Row[Any], records: Collection[RecordKey] | None = None, **changes: Any
+    ) -> ErasedRecords:
+        """Erase the unprotected ``records`` (default: all) of a batch, and add their ``after_delete`` jobs.
+
+        ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. ``changes`` are applied to it.
+        """
+        if (batch := self._open(db, header)) is None:
+            return ErasedRecords(set(), set(), set())
+        all_records = set(batch.stored.records)
+        selected = all_records if records is None else all_records.intersection(records)
+        held = find_held(db, batch, self._open, lock=True)
+        remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
+        if remaining:
+            remaining = reachable(remaining, batch.internal_references())
+        erased = selected - remaining
+        withheld_jobs = sum(_add_jobs(db, batch, AfterDelete(**job), erased) for job in header.after_delete or ())
+        if withheld_jobs:
+            _log.warning(
+                "%s: withheld %d after_delete jobs, because newer rows have their keys", header.sweep, withheld_jobs
+            )
+        if erased:
+            changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
+        batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
+        return ErasedRecords(erased, selected & held, selected - erased - held, withheld_jobs)
+
+    def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
+        """Return a batch's held records, without locking or changing anything."""
+        batch = self._open(db, header)
+        return set() if batch is None else find_held(db, batch, self._open, lock=False)
+
+    def _open(self, db: Connection, header: sa.Row[Any]) -> ExpiringBatch | None:
+        """Open a batch, or return None if it is empty."""
+        use_exact_text(db)
+        stored = StoredBatch(db, header.id)
+        if not stored.parts:
+            return None
+        if time.monotonic() > self._graphs_expire_at:
+            self._graphs, self._graphs_expire_at = {}, time.monotonic() + SCHEMA_CACHE_TTL_S
+        key = (header.policy, *(f"{part.current_table} {part.layout.dumps()}" for part in stored.parts))
+        if key not in self._graphs:
+            policy = self._known.in_database(header.policy, self._target)
+            self._graphs[key] = resolve_archive(db, policy, header.swept_table, stored.parts)
+        return ExpiringBatch(db, header, stored, self._graphs[key])
+
+
+def _add_jobs(db: Connection, batch: ExpiringBatch, job: AfterDelete, records: set[RecordKey]) -> int:
+    """Write a job for each row of some records to the outbox, and return the number of withheld jobs."""
+    origin, withheld_count = {name: getattr(batch.header, name) for name in ("policy", "sweep", "tenant")}, 0
+    for part in batch.stored.parts:
+        if records and part.layout.deleted and part.layout.table == job.table:
+            entries = {number: entry for number, entry in read_entries(db, part).items() if entry.key in records}
+            reused = batch.rows_with_reused_keys(part, job).intersection(entries)
+            withheld_count += len(reused)
+            for page in paginate_rows({number: entry for number, entry in entries.items() if number not in reused}):
+                rows = list(read_rows(db, part, page).values())
+                outbox.add(db, origin, job, [Part(part.position, part.layout, rows, part.source)])
+    return withheld_count

@@ -1,0 +1,263 @@
+"""Queries that decide what may happen to the records of one archived batch.
+
+Holds are evaluated by the same :class:`~redrive.cleanup.legal_holds.conditions.Conditions` as in a sweep.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, Connection, FromClause
+from sqlalchemy.sql.elements import quoted_name
+
+from redrive.cleanup.archive_storage.archive_format import ROW_NUMBER, RecordKey
+from redrive.cleanup.archive_storage.archive_index import ArchiveIndex, RowLocation, text_key
+from redrive.cleanup.archive_storage.archive_relation import PART_ID, layout_types, part_relation
+from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPart, read_entries
+from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
+from redrive.cleanup.catalog.archived_references import has_archived_referrer
+from redrive.cleanup.catalog.graph import Node, Protection
+from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.cleanup.database.columns import any_row, split_name
+from redrive.cleanup.database.guard import hold_version, share_guard
+from redrive.cleanup.policies.policy import AfterDelete, RowHold
+from redrive.cleanup.policies.scope import Scope
+from redrive.cleanup.selection.rows import acquire_locks
+from redrive.errors import ConfigError
+
+_CONVERSION_ERRORS: Final = ("22", "23", "42704")
+"""The SQLSTATE prefixes of a value that a type or a domain rejects, and of a dropped type."""
+
+
+class _Relation(NamedTuple):
+    """A part's rows, with the name, columns and types of a node's table."""
+
+    part: StoredPart
+    node: Node
+    rows: FromClause
+    archived_names: dict[str, str]
+    """The archived name of each of the table's columns, where it is known."""
+    unreadable: set[str]
+    """The columns that are NULL in ``rows``, because their present type rejects some of the archived values."""
+
+
+class ExpiringBatch:
+    """One archived batch within one transaction. ``header`` is its row in ``ARCHIVE``."""
+
+    def __init__(self, db: Connection, header: sa.Row[Any], stored: StoredBatch, resolved: ArchiveGraph) -> None:
+        self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
+        self._graph = resolved.rows.graph
+        self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
+        tenant = resolved.rows.conditions.tenant
+        if not isinstance(tenant.type, sa.String) and not self._converts(tenant):
+            self._parameters["1tenant"] = None  # the tenant's new ID is unknown, so every tenant's holds apply
+        self._relations = [
+            self._relation(part, node, renames)
+            for part, nodes in zip(stored.parts, resolved.nodes, strict=True)
+            for node in nodes
+            for renames in self._possible_renames(part, node)
+        ]
+
+    def _possible_renames(self, part: StoredPart, node: Node) -> Iterator[dict[str, str]]:
+        """Yield each way in which the relevant columns may have been renamed. A record stays if any protects it."""
+        columns, archive = reference_columns(self._graph, node), self._resolved.archives.get(node.table)
+        for names in part.layout.possible_names(columns, archive.columns if archive else {}):
+            yield {column: name for column, name in zip(columns, names, strict=True) if column != name}
+
+    def _relation(self, part: StoredPart, node: Node, renames: dict[str, str]) -> _Relation:
+        layout, table, key = part.layout, self._graph.table(node.table), self._resolved.keys.get(node.table, ())
+        names = {name: name for name in layout.columns if name in table.c} | renames
+        if not layout.link and len(key) == len(layout.record):  # the swept table's key may have been renamed
+            for name, position in zip(key, layout.record, strict=True):
+                if name not in names and layout.columns[position] not in table.c:
+                    names[name] = layout.columns[position]
+        part = replace(part, current_table=node.table)
+        unreadable = {
+            name
+            for name in self._retyped_columns(part, node, names)
+            if not self._converts(part_relation(self._db, part, self._graph.table(node.table, [name]), names).c[name])
+        }
+        rows = part_relation(self._db, part, table, names, unreadable)
+        return _Relation(part, node, rows.alias(quoted_name(split_name(node.table)[1], True)), names, unreadable)
+
+    def _retyped_columns(self, part: StoredPart, node: Node, names: dict[str, str]) -> Iterator[str]:
+        """Yield the columns whose type may reject archived values. An enum may have lost labels, or been dropped."""
+        archive, archived_types = self._resolved.archives.get(node.table), layout_types(part.layout)
+        live = archive.columns if archive else {}
+        relevant = reference_columns(self._graph, node) if live else names
+        for name, archived_name in names.items():
+            is_enum = name in relevant and isinstance(self._graph.types[node.table][name], sa.Enum)
+            if is_enum or (name in live and live[name].type != archived_types[archived_name]):
+                yield name
+
+    def _converts(self, value: ColumnElement[Any]) -> bool:
+        """Return whether the casts in an expression succeed for all its rows. SQLite accepts every value."""
+        if not self._graph.is_postgres:
+            return True
+        try:
+            with self._db.begin_nested():
+                self._db.execute(sa.select(sa.func.count(value)), self._parameters)
+        except sa.exc.DBAPIError as exc:
+            if not (getattr(exc.orig, "sqlstate", None) or "").startswith(_CONVERSION_ERRORS):
+                raise
+            return False
+        return True
+
+    def _numbers(self, relation: _Relation, test: Test) -> set[int]:
+        return set(self._db.scalars(sa.select(relation.rows.c[ROW_NUMBER]).where(test), self._parameters))
+
+    def _records(self, relation: _Relation, test: Test) -> set[RecordKey]:
+        return {self.stored.record_of(relation.part, number) for number in self._numbers(relation, test)}
+
+    def _values(self, relation: _Relation, columns: Collection[str]) -> Iterator[tuple[RecordKey, tuple[Any, ...]]]:
+        """Yield each row's record with its values in some columns, unless one of them is NULL."""
+        if set(columns) <= set(relation.archived_names):
+            names = [relation.archived_names[name] for name in columns]
+            for number, entry in read_entries(self._db, relation.part, names).items():
+                if None not in entry.key:
+                    yield self.stored.record_of(relation.part, number), entry.key
+
+    # Legal holds
+
+    def lock_holds(self) -> None:
+        """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
+        share_guard(self._db, self.header.sweep, self.header.tenant)
+        for relation in self._relations if self._graph.is_postgres else ():
+            if relation.node.owners:
+                for lock in self._resolved.rows.ancestor_locks(relation.node, relation.rows, sa.true()):
+                    acquire_locks(self._db, lock, self._parameters)
+
+    def held_records(self) -> set[RecordKey]:
+        """Return the records with a row that is held, directly or through a live owner."""
+        for guard in self._resolved.guards:
+            hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
+        held: set[RecordKey] = set()
+        for relation in self._relations:
+            self._check_conditions(relation)
+            columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
+            maybe_renamed = columns - archived if archived - columns else set()
+            unknown = maybe_renamed | relation.unreadable
+            tests = self._resolved.rows.conditions.archived_row_tests(relation.node, relation.rows, unknown)
+            for test in (*tests, *self._unknown_owner_tests(relation)):
+                held |= self._records(relation, test)
+        return held
+
+    def _check_conditions(self, relation: _Relation) -> None:
+        """Raise :class:`ConfigError` if the ``where`` of a hold source or of an owner reads an unreadable column."""
+        node = relation.node
+        conditions = [
+            protection.holds.where for protection in node.protections if isinstance(protection.holds, RowHold)
+        ]
+        conditions += [link.where for owner in node.owners for link in owner.path[0].links]
+        for name in sorted(relation.unreadable):
+            if mentions_column(conditions, name):
+                raise ConfigError(
+                    f"the archived values of {node.table}.{name} do not fit its present type, so the conditions of"
+                    " the legal holds that read it cannot be evaluated",
+                    param="holds",
+                    hint="restore the records with a type that accepts them, or remove the column from the condition"
+                    f" and run: redrive sweep install --forget {shlex.quote(self.header.policy)}",
+                )
+
+    def _unknown_owner_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield a test for any hold on an owner's table, if an unreadable reference could lead to any of its rows."""
+        graph, conditions = self._graph, self._resolved.rows.conditions
+        for owner in relation.node.owners:
+            if any(relation.unreadable.intersection(link.columns) for link in owner.path[0].links):
+                for protection in owner.protections:
+                    rows, source = graph.table(owner.table).alias(), protection.holds
+                    if isinstance(source, RowHold):
+                        yield any_row(rows, conditions.is_held(owner, protection, rows))
+                        continue
+                    may_be_other_tenant = protection.tenant and not protection.same_tenant
+                    source = replace(source, object=None, tenant=None if may_be_other_tenant else source.tenant)
+                    yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
+
+    def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
+        """Pair each record with the rows that pass holds on to it, and that were archived with it or after it."""
+        index, owners = ArchiveIndex(self._resolved.archives), []
+        for relation in self._relations:
+            for link in {link for owner in relation.node.owners for link in owner.path[0].links}:
+                references, records = list(self._values(relation, link.columns)), defaultdict(set)
+                for record, values in references:
+                    records[text_key(values)].add(record)
+                keys, names = (
+                    [*{key for _, key in references}],
+                    self._resolved.archives[link.parent].possible_names(list(link.referred)),
+                )
+                for owner in (row for columns in names for row in index.locate(self._db, link.parent, columns, keys)):
+                    for record in records[owner.key] if owner.batch.number >= self.header.number else ():
+                        owners.append((record, owner))
+        return owners
+
+    # References
+
+    def needed_by_earlier_batches(self) -> set[RecordKey]:
+        """Return the records that a row of an earlier batch refers to. A later row can only refer to a reused key."""
+        needed: set[RecordKey] = set()
+        is_earlier = _is_in_batch(ARCHIVE.c.number < self.header.number)
+        for relation in self._relations:
+            for link in relation.node.incoming:
+                archive = self._resolved.archives[link.table]
+                needed |= self._records(
+                    relation, has_archived_referrer(self._graph, archive, link, relation.rows, is_earlier)
+                )
+        return needed
+
+    def internal_references(self) -> dict[RecordKey, set[RecordKey]]:
+        """Return for each record the records of this batch that it refers to."""
+        targets = defaultdict(set)
+        for relation in self._relations:
+            for link in relation.node.incoming:
+                for referrer in self._relations:
+                    if referrer.node.table == link.table and referrer.part.layout.deleted:
+                        by_key = {text_key(key): record for record, key in self._values(relation, link.referred)}
+                        for record, key in self._values(referrer, link.columns):
+                            if text_key(key) in by_key:
+                                targets[record].add(by_key[text_key(key)])
+        return targets
+
+    # Jobs
+
+    def rows_with_reused_keys(self, part: StoredPart, job: AfterDelete) -> set[int]:
+        """Return the numbers of the rows whose job would name a newer row, which has their key or their record's."""
+        numbers: set[int] = set()
+        for relation in self._relations:
+            if relation.part == part:
+                numbers |= self._numbers(relation, self._is_reused(relation, job.columns))
+            elif not relation.part.layout.link and set(part.layout.link) & set(job.columns):
+                records = self._records(relation, self._is_reused(relation, relation.part.layout.columns))
+                numbers |= {number for number, entry in read_entries(self._db, part).items() if entry.key in records}
+        return numbers
+
+    def _is_reused(self, relation: _Relation, payload: Collection[str]) -> Test:
+        """Test whether a live or more recently archived row has a row's key, and one of its ``payload`` values."""
+        table, rows = relation.node.table, relation.rows
+        if not (key := self._resolved.keys.get(table)):
+            return sa.false()
+        columns = [name for name, archived in relation.archived_names.items() if archived in payload]
+
+        def shares_payload(other: FromClause) -> Test:
+            if set(key) & set(columns) or len(columns) < len(set(payload)):
+                return sa.true()
+            return sa.or_(*(sa.cast(other.c[name], sa.Text) == sa.cast(rows.c[name], sa.Text) for name in columns))
+
+        live, is_later = self._graph.table(table).alias(), _is_in_batch(ARCHIVE.c.number > self.header.number)
+        return sa.or_(
+            any_row(live, *(live.c[name] == rows.c[name] for name in key), shares_payload(live)),
+            self._resolved.archives[table].any_row(
+                live, {name: rows.c[name] for name in key}, lambda other: is_later(other) & shares_payload(other)
+            ),
+        )
+
+
+def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:
+    """Return a test of whether an archived row's batch satisfies ``test``."""
+    batches = sa.exists().where(ARCHIVE.c.id == ARCHIVE_PART.c.archive, test).correlate_except(ARCHIVE, ARCHIVE_PART)
+    return lambda row: batches.where(ARCHIVE_PART.c.id == row.c[PART_ID])

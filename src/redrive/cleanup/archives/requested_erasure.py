@@ -1,0 +1,205 @@
+"""Erase a tenant's archived records on request, before their undo period ends."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+from uuid import UUID
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_storage.archive_format import RecordKey
+from redrive.cleanup.archive_storage.archive_store import StoredBatch, check_migrated
+from redrive.cleanup.archives.erasure import Eraser
+from redrive.cleanup.archives.former_databases import find_abandoned_archives
+from redrive.cleanup.archives.key_search import KeySearch
+from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.database.archive_tables import ARCHIVE
+from redrive.cleanup.database.identifiers import uuid_notations
+from redrive.cleanup.policies.scope import ALL_ROWS
+from redrive.cleanup.selection.target import SweptDatabase, translate_errors
+from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
+from redrive.ledger.records import Record
+
+_KEY_TYPES: Final = (str, int, bytes, UUID)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SweepErasure(Record):
+    """The selected records in one sweep's archive."""
+
+    sweep: str
+    erased: int
+    """Number of records that were erased or, in a preview, would be."""
+    held: int
+    """Number of records that a legal hold keeps."""
+    referenced: int
+    """Number of records that stay because another archived record refers to them. A preview counts them as erased."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArchiveErasureReport(Record):
+    """The preview or result of erasing archived records. A record is a swept row with the rows deleted with it."""
+
+    tenant: str
+    preview: bool
+    """Whether nothing was changed."""
+    erased: int
+    """Number of records that were erased or, in a preview, would be."""
+    remaining: int
+    """Number of selected records that stay in the archive."""
+    sweeps: tuple[SweepErasure, ...]
+    """The counts for each sweep that has selected records."""
+    withheld_jobs: int
+    """Number of ``after_delete`` jobs that were not created, because a live row now has the same key."""
+    unsearched_tables: tuple[str, ...]
+    """The tenant's archived tables that may mention the key, because no known reference leads to all of their rows."""
+    shared_policies: tuple[str, ...]
+    """Policies without tenants that have archived records. Those records were not searched."""
+    problems: tuple[str, ...]
+    """Errors that prevented a database or archive from being read or erased. Fix them, and repeat the erasure."""
+
+
+class ArchiveErasure:
+    """One pass over a tenant's archives in every known database, oldest first, with one transaction per batch."""
+
+    def __init__(self, known: KnownPolicies, tenant: str, *, is_customer: bool = False) -> None:
+        """Select a tenant's records. With ``is_customer``, the name ``all`` does not select rows without tenants."""
+        self._known, self._tenant, self._is_customer = known, tenant, is_customer
+        self.notations = sorted({tenant, *uuid_notations(tenant)})
+        """The ways in which swept tables may write the tenant."""
+        self.databases, self.problems = known.databases()
+        self.abandoned = list(find_abandoned_archives(known, tenants=self.notations, searched=self.databases))
+        """The tenant's records in policies' former databases, which are not erased."""
+        self.has_more = False
+        """Whether :meth:`run` stopped at its time limit."""
+        self._shared_policies: set[str] = set()
+        self._unsearched_tables: set[str] = set()
+        self._records: dict[str, set[RecordKey]] | None = None
+        """The selected records by batch ID, or None for all."""
+        self._counts: dict[str, Counter[str]] = {}
+
+    @contextmanager
+    def reporting_problems(self) -> Iterator[None]:
+        """Add an error of a swept database to :attr:`problems`, so that it does not stop the rest of the erasure."""
+        try:
+            with translate_errors():
+                yield
+        except RedriveError as exc:
+            if isinstance(exc, InvalidInput) and not isinstance(exc, ConfigError):  # the request itself is wrong
+                raise
+            self.problems.append(exc.message if exc.hint is None else f"{exc.message} ({exc.hint})")
+
+    def select(self, table: str | None, key: Mapping[str, Any] | None) -> None:
+        """Check that the tenant has an archive, and reduce the selection to a key's records if there is one."""
+        if (table is not None or key is not None) and not (table and key):
+            hint = "name the table and its key, such as users and id=42; omit both to erase the tenant's whole archive"
+            raise InvalidInput("table and key are required together", param="key" if table else "table", hint=hint)
+        if key and not (isinstance(key, Mapping) and all(isinstance(value, _KEY_TYPES) for value in key.values())):
+            raise InvalidInput("key must map each column to one text, integer or UUID", param="key", hint='{"id": 42}')
+        has_tenant, has_table = False, False
+        self._records = {} if key else None
+        for target in self.databases:
+            with self.reporting_problems(), target.read_transaction(snapshot=True) as db:
+                if not check_migrated(db):
+                    continue
+                has_tenant |= bool(db.scalar(sa.select(sa.exists().where(ARCHIVE.c.tenant.in_(self.notations)))))
+                if table and key and self._records is not None:
+                    search = KeySearch(db, self.notations)
+                    has_table |= search.run(table, key)
+                    self._records |= search.records
+                    self._unsearched_tables |= search.unsearched_tables
+                    self.problems += sorted(search.problems)
+        if not (has_tenant or self.problems or self.abandoned):
+            hint = f"check the name; the rows of a policy with tenant = false belong to the tenant {ALL_ROWS}"
+            raise NotFound(f"no sweep has archived rows of tenant {self._tenant!r}", param="tenant", hint=hint)
+        if table and not (has_table or self.problems or self.abandoned):
+            raise NotFound(f"no database with an archive has the table {table!r}", param="table")
+
+    def run(self, *, preview: bool, time_limit_s: float = math.inf) -> ArchiveErasureReport:
+        """Erase or count the selected records. The time limit starts with the first erased record."""
+        deadline = math.inf
+        erasers = {target: Eraser(self._known, target) for target in self.databases}
+        batches: dict[str, tuple[SweptDatabase, str]] = {}  # by ID, because two URLs can name the same database
+        for target in self.databases:
+            with self.reporting_problems(), target.read_transaction() as db:
+                for batch in self._list_batches(db):
+                    # Holds can be evaluated only through the search path of the batch's own policy.
+                    if batch.id not in batches or self._known.database_of(batch.policy) is target:
+                        batches[batch.id] = target, batch.policy
+        for batch_id, (target, policy) in batches.items():
+            if self._records is not None and batch_id not in self._records:
+                continue
+            if time.monotonic() > deadline:
+                self.has_more = True
+                break
+            with self.reporting_problems():
+                if self._process(target, erasers[target], policy, batch_id, preview=preview):
+                    deadline = min(deadline, time.monotonic() + time_limit_s)
+        return self._report(preview=preview)
+
+    def _list_batches(self, db: Connection) -> list[sa.Row[Any]]:
+        """Return the tenant's batches that have records, and note the policies without tenants."""
+        if not check_migrated(db):
+            return []
+        if self._is_customer or self._tenant != ALL_ROWS:
+            shared = sa.select(ARCHIVE.c.policy).where(ARCHIVE.c.tenant == ALL_ROWS, ARCHIVE.c.records > 0).distinct()
+            self._shared_policies.update(name for name in db.scalars(shared) if not self._known.policy(name).tenant)
+        query = sa.select(ARCHIVE).where(ARCHIVE.c.tenant.in_(self.notations), ARCHIVE.c.records > 0)
+        batches = db.execute(query.order_by(ARCHIVE.c.number))
+        return [batch for batch in batches if batch.tenant != ALL_ROWS or batch.policy not in self._shared_policies]
+
+    def _process(self, target: SweptDatabase, eraser: Eraser, policy_name: str, batch_id: str, *, preview: bool) -> int:
+        """Erase or count one batch's selected records, and return the number erased."""
+        query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.records > 0)
+        records = None if self._records is None else self._records[batch_id]
+        policy = self._known.in_database(policy_name, target)
+        timeouts = {"lock_ms": policy.lock_timeout, "statement_ms": policy.statement_timeout}
+        with target.read_transaction(snapshot=True) if preview else target.write_transaction(**timeouts) as db:
+            if (batch := db.execute(query if preview else query.with_for_update()).first()) is None:
+                return 0
+            counts = (_preview_batch if preview else _erase_batch)(db, eraser, batch, records)
+        self._counts.setdefault(batch.sweep, Counter()).update(counts)
+        return counts["erased"]
+
+    def _report(self, *, preview: bool) -> ArchiveErasureReport:
+        totals = sum(self._counts.values(), Counter[str]())
+        return ArchiveErasureReport(
+            tenant=self._tenant,
+            preview=preview,
+            erased=totals["erased"],
+            remaining=totals["held"] + totals["referenced"],
+            sweeps=tuple(
+                SweepErasure(sweep=sweep, erased=counts["erased"], held=counts["held"], referenced=counts["referenced"])
+                for sweep, counts in self._counts.items()
+            ),
+            withheld_jobs=totals["withheld_jobs"],
+            unsearched_tables=tuple(sorted(self._unsearched_tables)),
+            shared_policies=tuple(sorted(self._shared_policies)),
+            problems=(
+                *dict.fromkeys(self.problems),
+                *(f"{archive.summary} ({archive.remedy})" for archive in self.abandoned),
+            ),
+        )
+
+
+def _preview_batch(db: Connection, eraser: Eraser, batch: Any, records: Collection[RecordKey] | None) -> Counter[str]:
+    selected = set(StoredBatch(db, batch.id).records if records is None else records)
+    held = selected & eraser.held_records(db, batch)
+    return Counter(erased=len(selected - held), held=len(held))
+
+
+def _erase_batch(db: Connection, eraser: Eraser, batch: Any, records: Collection[RecordKey] | None) -> Counter[str]:
+    result = eraser.erase(db, batch, records)
+    return Counter(
+        erased=len(result.erased),
+        held=len(result.held),
+        referenced=len(result.needed),
+        withheld_jobs=result.withheld_jobs,
+    )

@@ -1,0 +1,1 @@
+"""Resolve a policy against the live schema into a graph of tables."""

@@ -1,0 +1,471 @@
+"""A policy resolved against a live schema: the tables that a deletion reaches, and the rules that protect their rows.
+
+The swept table is the root of a tree. Declared children and cascading foreign keys are its branches, so a table appears
+once for each path that leads to it. Any other foreign key into the tree is a reference, which blocks the deletion.
+Each node also lists its owners: the tables above it, inside or outside the tree, whose legal holds protect its rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.types import NullType, TypeEngine
+
+from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
+from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
+from redrive.cleanup.policies.policy import (
+    REFLECTED,
+    Holds,
+    RetentionPolicy,
+    RowHold,
+    as_tuple,
+    format_terms,
+    last_name,
+)
+
+_KEEPS_CHILDREN: Final = f"{REFLECTED}keeps unexpired children"
+"""A term in the description of a sweep whose children a 0.6.0 worker would delete although they must stay.
+
+Earlier releases take it for a hold source that they lack, and leave the sweep to another worker.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class TableLink:
+    """Rows of ``table`` that match ``where`` refer by ``columns`` to the ``referred`` columns of ``parent``."""
+
+    table: str
+    columns: tuple[str, ...]
+    parent: str
+    referred: tuple[str, ...]
+    where: str | None = None
+    enforced: bool = field(default=True, compare=False)
+    """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
+    as_text: tuple[str, ...] = field(default=(), compare=False)
+    """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
+    cleared: tuple[str, ...] = field(default=(), compare=False)
+    """The ``columns`` that a batch sets to NULL before it deletes the parent row, for a ``set_null`` child."""
+
+    @property
+    def pairs(self) -> list[tuple[str, str]]:
+        """Each column with the column that it refers to."""
+        return list(zip(self.columns, self.referred, strict=True))
+
+
+@dataclass(frozen=True, slots=True)
+class TenantPath:
+    """The location of a row's tenant: follow ``links`` from child to parent, then read ``column``."""
+
+    links: tuple[TableLink, ...]
+    column: str
+
+    @property
+    def steps(self) -> tuple[OwnerStep, ...]:
+        """One step for each link."""
+        return tuple(OwnerStep((link,)) for link in self.links)
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """A legal hold table or on-row hold that protects the rows of one table in a sweep."""
+
+    holds: Holds | RowHold
+    names: tuple[str, ...]
+    """The node's columns that a hold's ``object`` refers to."""
+    unit: str | None
+    tenant: TenantPath | None
+    """Set if the row's tenant may differ from the batch's tenant."""
+    same_tenant: str | None = None
+    """A column that must contain the batch's tenant. Otherwise the guard misses the row, which then counts as held.
+
+    It is at the end of ``tenant`` if that is set, and on the row itself otherwise.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class OwnerStep:
+    """One step from a row to its owners: a link to another table, or all links within the row's own table."""
+
+    links: tuple[TableLink, ...]
+    recursive: bool = False
+    """Whether the links stay within one table, and are followed to any depth."""
+
+    @property
+    def parent(self) -> str:
+        """The owners' table."""
+        return self.links[0].parent
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """The rows that own a node's rows by one path, and the legal holds that they pass down."""
+
+    path: tuple[OwnerStep, ...]
+    protections: tuple[Protection, ...]
+
+    @property
+    def table(self) -> str:
+        """The table at the end of the path."""
+        return self.path[-1].parent
+
+
+class InheritedHold(NamedTuple):
+    """A hold source on the table ``owner`` that also protects rows of ``table``, through their ``columns``."""
+
+    table: str
+    columns: tuple[str, ...]
+    owner: str
+    holds: Holds | RowHold
+
+    def __str__(self) -> str:
+        return f"{self.table}.{', '.join(self.columns)} inherits holds from {self.owner} ({self.holds})"
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A policy of a child's own table. The child blocks its parent until it expires under its table's policies."""
+
+    policy: RetentionPolicy
+    tenant: TenantPath | None
+    """Set if the policy has per-tenant periods and the row's tenant may differ from the batch's tenant."""
+
+
+@dataclass(eq=False, slots=True)
+class Reference:
+    """A link whose rows prevent the deletion of the row that they refer to."""
+
+    link: TableLink
+    is_hold: bool = False
+    """Whether it comes from the row's hold table. The row then counts as held rather than blocked."""
+    immediate: bool = False
+    """Whether the database checks it after each row rather than after the statement."""
+    deferred: bool = False
+    """Whether the database checks it at commit, so that the order of deletions does not matter."""
+    unless: list[Node] = field(default_factory=list)
+    """Nodes that are deleted or cleared early enough. Their rows do not block the root row that they belong to."""
+
+
+@dataclass(eq=False, slots=True)
+class Node:
+    """The rows of one table that are reached from the swept table by one path."""
+
+    table: str
+    path: tuple[TableLink, ...]
+    """The links from the root down to this node."""
+    declared: bool
+    """False if the node was found by following ON DELETE CASCADE."""
+    protections: list[Protection] = field(default_factory=list)
+    retentions: list[Retention] = field(default_factory=list)
+    references: list[Reference] = field(default_factory=list)
+    children: list[Node] = field(default_factory=list)
+    owners: list[Owner] = field(default_factory=list)
+    altered: list[Node] = field(default_factory=list)
+    """Rows that can be held, and whose reference to this node the database would reset or update."""
+    incoming: list[TableLink] = field(default_factory=list)
+    """The foreign keys and declared children by which an archived row can refer to a deleted row."""
+    set_null: list[Node] = field(default_factory=list)
+    """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
+
+    @property
+    def can_be_held(self) -> bool:
+        """Whether any hold source protects these rows, directly or through an owner."""
+        return bool(self.protections or self.owners)
+
+    @property
+    def keeps_other_tenants(self) -> bool:
+        """Whether another tenant's row keeps its parent, although the hold table has no tenant column."""
+        return any(
+            protection.same_tenant and isinstance(protection.holds, Holds) and protection.holds.tenant is None
+            for protection in self.protections
+        )
+
+    @property
+    def is_in_parent_table(self) -> bool:
+        """Whether these rows are children of rows in the same table, as reposts are."""
+        return bool(self.path) and self.path[-1].table == self.path[-1].parent
+
+    def parent_key_protections(self) -> Iterator[tuple[Protection, TableLink]]:
+        """Yield the holds on a parent's key as holds on the link's own columns, which outlive the parent row."""
+        for owner in self.owners:
+            for link in owner.path[0].links if len(owner.path) == 1 else ():
+                own_columns = {referred: column for column, referred in link.pairs}
+                for protection in owner.protections:
+                    if protection.names and set(protection.names) <= set(own_columns):
+                        names = tuple(own_columns[name] for name in protection.names)
+                        yield replace(protection, names=names, tenant=None, same_tenant=None), link
+
+    def walk(self) -> Iterator[Node]:
+        """Yield this node and its descendants, parents first."""
+        yield self
+        for child in self.children:
+            yield from child.walk()
+
+
+@dataclass(frozen=True, eq=False)
+class Graph:
+    """Everything that statements need to know about a policy's tables."""
+
+    policy: RetentionPolicy
+    root: Node
+    key: tuple[str, ...]
+    """The policy's key, extended by the partition columns if it is unique only together with them."""
+    unique: bool
+    tenant: TenantPath | None
+    deletion_order: list[Node]
+    """The nodes below the root, in an order that satisfies their foreign keys."""
+    nullified: list[TableLink]
+    """References that are reset when a row is deleted, by the database or for a ``set_null`` child."""
+    types: Mapping[str, Types]
+    is_postgres: bool
+    expression_types: Mapping[tuple[str, str], TypeEngine[Any]] = field(default_factory=dict)
+    """The types of ``age`` expressions, by table and SQL text."""
+    deleted_tables: tuple[str, ...] = ()
+    """The tables and partitions from which rows are deleted."""
+    cascades: frozenset[tuple[str, str]] = frozenset()
+    """The database's foreign keys with an ON DELETE action, read before the graph was built."""
+    qualified_names: Mapping[str, str] = field(default_factory=dict)
+    """The names that statements use on PostgreSQL, so that a dropped table is not replaced by another schema's."""
+    archives: Mapping[str, ArchivedTable] = field(default_factory=dict)
+    """The archived rows that can block a deletion, by table."""
+    assumes_no_archive: bool = False
+    """Whether archived rows could block a deletion, but no archive was installed when the schema was read."""
+    altered_tables: tuple[str, ...] = ()
+    """The tables whose references are reset or updated, whether or not their rows can be held."""
+    has_row_addresses: bool = False
+    """Whether the role can read the swept table's ``ctid``, and no partitions or inheriting tables repeat it."""
+    has_small_hold_tables: bool = False
+    """Whether reading the swept table's hold tables in full is faster than searching them for each row of a batch."""
+
+    def nullable_key(self, not_null_columns: set[str]) -> list[str]:
+        """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
+        return sorted(set(self.key) - not_null_columns - {self.policy.tenant, self.policy.age})
+
+    def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
+        """Return the type of a policy's ``age`` in one of the tables."""
+        return self.expression_types[table, policy.age] if policy.age_is_expression else self.types[table][policy.age]
+
+    def age(self, policy: RetentionPolicy, table: str, row: sa.FromClause) -> sa.ColumnElement[Any]:
+        """Return a row's age under a policy. An expression does not add ``row`` to the FROM clause."""
+        return (
+            evaluate_on_row(policy.age, row, self.age_type(policy, table))
+            if policy.age_is_expression
+            else row.c[policy.age]
+        )
+
+    def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
+        """Build a new clause for one of the tables, by default with all its columns."""
+        types = self.types[name] if columns is None else {column: self.types[name][column] for column in columns}
+        name = self.qualified_names.get(name, name)
+        return table_clause(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
+
+    @cached_property
+    def nodes(self) -> list[Node]:
+        """All nodes, parents first."""
+        return list(self.root.walk())
+
+    @cached_property
+    def affected_nodes(self) -> list[Node]:
+        """The nodes of all tables that a sweep changes and must check for legal holds, starting with :attr:`nodes`.
+
+        The rest are tables that can have legal holds and whose foreign keys the database would reset or update.
+        """
+        return [*self.nodes, *(altered for node in self.nodes for altered in node.altered)]
+
+    @cached_property
+    def inherited_holds(self) -> list[InheritedHold]:
+        """The legal holds that changed rows inherit from their owners: the rows that they refer to, at any depth."""
+        sources = (
+            InheritedHold(node.table, link.columns, owner.table, protection.holds)
+            for node in self.affected_nodes
+            for owner in node.owners
+            for link in owner.path[0].links
+            for protection in owner.protections
+        )
+        return list(dict.fromkeys(sources))
+
+    @cached_property
+    def owner_links(self) -> list[TableLink]:
+        """The foreign keys that a batch follows to check inherited legal holds.
+
+        They lead from each changed row to its owners (the rows that it refers to), and on to the owners' tenants.
+        """
+        owners = [owner for node in self.affected_nodes for owner in node.owners]
+        links = [link for owner in owners for step in owner.path for link in step.links]
+        links += [link for owner in owners for path in self.tenant_paths(owner) for link in path.links]
+        return list(dict.fromkeys(links))
+
+    @cached_property
+    def guards(self) -> list[Holds]:
+        """The legal hold and retention period tables that need a trigger, so that writes to them wait for a running
+        batch.
+
+        If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
+        """
+        guards = []
+        for node in self.affected_nodes:
+            for protection in (
+                *node.protections,
+                *(inherited for owner in node.owners for inherited in owner.protections),
+            ):
+                if isinstance(protection.holds, Holds):
+                    any_tenant = protection.tenant and not protection.same_tenant
+                    guards.append(
+                        self._guard_for(protection.holds.table, None if any_tenant else protection.holds.tenant)
+                    )
+            for rule in node.retentions if node.path else [Retention(self.policy, None)]:
+                if periods := rule.policy.periods:
+                    guards.append(self._guard_for(periods.table, None if rule.tenant else periods.column))
+        return list(dict.fromkeys(guards))
+
+    def _guard_for(self, table: str, tenant: str | None) -> Holds:
+        """Describe a table whose writes must wait for running batches, per tenant if its tenant column allows."""
+        # The trigger would lock a char(n) name with its padding, and batches lock it without.
+        padded = self.is_postgres and tenant is not None and isinstance(self.types[table][tenant], sa.CHAR)
+        return Holds(table, tenant=None if padded else tenant)
+
+    @cached_property
+    def locked_nodes(self) -> list[Node]:
+        """The child tables and other referring tables whose rows a batch must lock, parents first.
+
+        A concurrent change to these rows, such as a new legal hold, could make the deletion wrong.
+        """
+        # Rows whose references do not block a deletion, because they are deleted first.
+        exempt = {
+            exempt_node for node in self.nodes for reference in node.references for exempt_node in reference.unless
+        }
+        return [
+            node
+            for node in self.affected_nodes[1:]
+            if node.can_be_held
+            or node.retentions
+            or node.references
+            or node.children
+            or node.altered
+            or node.set_null
+            or node in exempt
+        ]
+
+    def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
+        """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""
+        paths = [protection.tenant for protection in node.protections]
+        if isinstance(node, Node):
+            paths += [retention.tenant for retention in node.retentions]
+        return [path for path in dict.fromkeys(paths if node.path else [self.tenant, *paths]) if path]
+
+    @cached_property
+    def single_statement(self) -> bool:
+        """Whether one statement can safely select and delete a batch.
+
+        After waiting for a concurrent update, PostgreSQL re-evaluates conditions on the row itself but does not see
+        changes to other tables. So no update may be able to change which rows of other tables matter.
+        """
+        root = self.root
+        is_plain_delete = (
+            self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
+        )
+        held_by_key = all(
+            set(protection.names) <= set(self.key) and not protection.tenant for protection in root.protections
+        )
+        has_links = (
+            root.children
+            or root.set_null
+            or any(not reference.is_hold for reference in root.references)
+            or (self.tenant and self.tenant.links)
+        )
+        return is_plain_delete and held_by_key and not (has_links or root.owners or root.altered)
+
+    def locked_tables(self) -> list[str]:
+        """Return the tables in which batches lock rows, which requires the UPDATE privilege on PostgreSQL."""
+        if self.single_statement:
+            return []
+        parent_tables = [
+            link.parent for node in self.affected_nodes for path in self.tenant_paths(node) for link in path.links
+        ]
+        parent_tables += [link.parent for link in self.owner_links]
+        return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *parent_tables]))
+
+    def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
+        """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
+        tenant_links = self.tenant.links if self.tenant else ()
+        # The columns to search in each table, from the swept table to the one that has the tenant column.
+        lookups = [*(link.columns for link in tenant_links), (self.tenant.column,) if self.tenant else ()]
+        leading_columns = (*lookups[0], self.policy.age)
+        required_count = len(lookups[0]) + len(self.policy.age_columns)
+        indexes = [(self.root.table, tuple(dict.fromkeys((*leading_columns, *self.key))), required_count)]
+        indexes += [(link.parent, columns, 1) for link, columns in zip(tenant_links, lookups[1:], strict=True)]
+        indexes += [
+            (holds.table, as_tuple(holds.object), 1) for holds in self.policy.all_holds if isinstance(holds, Holds)
+        ]
+        links = [node.path[-1] for node in self.nodes[1:]] + self.nullified
+        links += [reference.link for node in self.nodes for reference in node.references if not reference.is_hold]
+        indexes += [(link.table, link.columns, 1) for link in links]
+        return [index for index in dict.fromkeys(indexes) if index[1]]
+
+    @cached_property
+    def subject(self) -> str:
+        """A description of the policy's table, action and legal holds, stored with a sweep to detect policy changes.
+
+        Unlike :attr:`RetentionPolicy.subject`, it includes the holds that were found by inspecting the schema.
+        """
+        policy = self.policy
+        shared_sources = (*policy.others, *policy.child_sources)
+        mentioned_terms = {_hold_term(source.table, source.holds) for source in shared_sources}
+        mentioned_terms |= {_hold_term(policy.table, holds) for holds in policy.all_holds}
+        terms = [policy.subject, *sorted(self._hold_terms - mentioned_terms)]
+        if any(node.retentions or node.keeps_other_tenants for node in self.nodes):
+            terms.append(_KEEPS_CHILDREN)
+        return "; ".join(terms)
+
+    def can_continue_sweep(self, subject: str) -> bool:
+        """Return whether this policy may continue a sweep that began under the policy description ``subject``.
+
+        The policy must select the same rows for the same action, and still respect all of the original hold sources.
+        """
+        discovered_holds = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
+        return self.policy.may_do(subject) and discovered_holds <= {*self._hold_terms, _KEEPS_CHILDREN}
+
+    @cached_property
+    def _hold_terms(self) -> set[str]:
+        """Return one text description for each direct or inherited legal hold source, to detect policy changes."""
+        sources = [(node.table, protection.holds) for node in self.nodes for protection in node.protections]
+        for node in self.affected_nodes[len(self.nodes) :]:
+            sources += [(f"{node.table} reset", protection.holds) for protection in node.protections]
+        for table, columns, owner, holds in self.inherited_holds:
+            sources.append((f"{last_name(table)}({','.join(columns)}) owned by {last_name(owner)}", holds))
+        return {_hold_term(table, holds) for table, holds in sources}
+
+    # Kept for callers of earlier releases
+
+    @property
+    def by_text(self) -> frozenset[Holds]:
+        """The legal hold tables that identify held rows by a text column. Always empty on PostgreSQL."""
+        return frozenset(
+            protection.holds
+            for node in self.nodes
+            for protection in node.protections
+            if isinstance(protection.holds, Holds) and not self.is_postgres
+            if any(isinstance(self.types[node.table][name], sa.String) for name in protection.names)
+        )
+
+    @property
+    def closed_too(self) -> frozenset[Holds]:
+        """Return the legal hold tables whose foreign key prevents a row's deletion even after the hold is released."""
+        return frozenset(
+            protection.holds
+            for node in self.nodes
+            for protection in node.protections
+            if isinstance(protection.holds, Holds)
+            if any(
+                reference.is_hold and last_name(reference.link.table) == last_name(protection.holds.table)
+                for reference in node.references
+            )
+        )
+
+
+def _hold_term(table: str, holds: Holds | RowHold) -> str:
+    """Format a table's legal hold source for the policy description that is stored with a sweep."""
+    return f"{REFLECTED}{last_name(table)} {format_terms(holds)}"

@@ -1,0 +1,323 @@
+"""The catalog of a swept database: tables, indexes, partitions and foreign keys."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import groupby
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+from sqlalchemy.types import NullType, TypeEngine
+
+from redrive._compat import lazy_names
+from redrive.cleanup.catalog.policy_records import PolicyRecord, read_records
+from redrive.cleanup.database.columns import (
+    TEXT,
+    Types,
+    expression,
+    quote_table,
+    read_column_types,
+    split_name,
+    table_clause,
+)
+from redrive.cleanup.database.tables import dialect_of, statement
+from redrive.cleanup.policies.policy import last_name
+from redrive.process.shared_objects import create_dicts
+
+_SMALL_TABLE_PAGES: Final = 10
+"""About a thousand legal holds."""
+_EXPRESSION_TYPES: Final[dict[str, TypeEngine[Any]]] = {
+    "timestamp with time zone": sa.TIMESTAMP(timezone=True),
+    "timestamp without time zone": sa.TIMESTAMP(),
+    "date": sa.DATE(),
+    "smallint": sa.SMALLINT(),
+    "integer": sa.INTEGER(),
+    "bigint": sa.BIGINT(),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignKey:
+    """A foreign key from ``columns`` of ``table`` to the ``referred`` columns of ``to``."""
+
+    table: str
+    columns: tuple[str, ...]
+    to: str
+    referred: tuple[str, ...]
+    action: str
+    """The ON DELETE action, such as ``CASCADE``."""
+    deferred: bool = False
+    """Whether the key is checked at commit."""
+
+    @property
+    def pairs(self) -> set[tuple[str, str]]:
+        """Each column with the column that it refers to."""
+        return set(zip(self.columns, self.referred, strict=True))
+
+
+class SchemaCatalog:
+    """Cached reflection over one connection. Methods accept any spelling of a table name that the database accepts."""
+
+    def __init__(self, db: Connection) -> None:
+        self.db = db
+        self.is_postgres = db.dialect.name == "postgresql"
+        self.types: dict[str, Types] = {}
+        """The column types of every table reflected so far."""
+        self.expression_types: dict[tuple[str, str], TypeEngine[Any]] = {}
+        """The type of every expression examined so far, by table and SQL text."""
+        self._inspector = sa.inspect(db)
+        self._names: dict[str, str] = {}
+        inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
+        self._child_tables: dict[str, list[str]] = {}
+        for child, parent, _ in inheritance:
+            self._child_tables.setdefault(_unquoted(parent), []).append(_unquoted(child))
+        self._partitioned = {_unquoted(parent) for _, parent, partitioned in inheritance if partitioned}
+
+    # Installed policies
+
+    @cached_property
+    def stored_records(self) -> list[PolicyRecord]:
+        """The records of this installation, including those without a table."""
+        return read_records(self.db)
+
+    @cached_property
+    def policy_records(self) -> dict[str, list[PolicyRecord]]:
+        """The records of this installation's policies, by name."""
+        return _by_policy(self.stored_records)
+
+    @cached_property
+    def all_policy_records(self) -> dict[str, list[PolicyRecord]]:
+        """The records of every installation in a PostgreSQL database, by policy name."""
+        return _by_policy(read_records(self.db, all_installations=True))
+
+    # Tables
+
+    @cached_property
+    def search_path(self) -> Sequence[sa.Row[Any]]:
+        """The schemas in PostgreSQL's search path, including missing ones."""
+        return self.db.execute(statement("search_path_schemas")).all()
+
+    @cached_property
+    def _relations(self) -> dict[str, sa.Row[Any]]:
+        """PostgreSQL's tables and views, by each name that resolves to them."""
+        relations = self.db.execute(statement("relations")).all() if self.is_postgres else []
+        visible = {relation.name: relation for relation in relations if relation.is_visible}
+        return visible | {f"{relation.schema}.{relation.name}": relation for relation in relations}
+
+    @cached_property
+    def qualified_names(self) -> dict[str, str]:
+        """The qualified form of each table name. Empty on SQLite."""
+        return {name: f"{relation.schema}.{relation.name}" for name, relation in self._relations.items()}
+
+    def has_table(self, table: str) -> bool:
+        """Return whether a table exists. A view does not count, as one may replace a renamed table."""
+        if self.is_postgres:
+            return table in self._relations and not self._relations[table].is_view
+        return self.canonical_name(table) in self._inspector.get_table_names()
+
+    def has_columns(self, table: str, columns: Iterable[str]) -> bool:
+        """Return whether a table or view exists with these columns, ignoring their case."""
+        schema, name = split_name(table)
+        if not self._inspector.has_table(name, schema):
+            return False
+        actual_names = {column["name"].lower() for column in self._inspector.get_columns(name, schema)}
+        return actual_names.issuperset(map(str.lower, columns))
+
+    def canonical_name(self, table: str) -> str:
+        """Return a table's name as the database spells it, so that different spellings compare equal."""
+        if table not in self._names:
+            if self.is_postgres:
+                relation = self._relations.get(table)
+                name = relation.name if relation and relation.is_visible else table
+            else:
+                name = _match_case(split_name(table)[1], self._inspector.get_table_names())
+            self._names[table] = name
+        return self._names[table]
+
+    def columns(self, table: str) -> Types:
+        """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
+        if table not in self.types:
+            self.types[table] = read_column_types(self.db, table)
+        return self.types[table]
+
+    def expression_type(self, table: str, sql: str) -> TypeEngine[Any]:
+        """Return the type of an expression over a table's columns, or NullType unless it is a time or an integer."""
+        key = self.canonical_name(table), sql
+        if key not in self.expression_types:
+            empty_query = sa.select(expression(sql)).select_from(table_clause(table, {})).limit(0).scalar_subquery()
+            # coalesce with NULL reduces a domain to its base type.
+            query = sa.select(sa.cast(sa.func.pg_typeof(sa.func.coalesce(empty_query, sa.null())), TEXT))
+            name = self.db.execute(query).scalar_one() if self.is_postgres else ""
+            self.expression_types[key] = _EXPRESSION_TYPES.get(name, NullType())
+        return self.expression_types[key]
+
+    def not_null_columns(self, table: str) -> set[str]:
+        """Return the NOT NULL columns."""
+        schema, name = split_name(table)
+        return {column["name"] for column in self._inspector.get_columns(name, schema) if not column["nullable"]}
+
+    def type_column(self, table: str, column: str) -> str | None:
+        """Return the column that makes a reference polymorphic, such as ``record_type`` for ``record_id``."""
+        stem = re.sub(r"_?(uuid|id|pk|key)$", "", column.lower()).replace("_", "")
+        pattern = rf"{re.escape(stem)}((content)?type|kind|class|model|table)(id|name)?"
+        if stem.endswith("object"):  # Django's generic relations
+            pattern += rf"|{re.escape(stem.removesuffix('object'))}((content)?type|ct)(id)?"
+        if stem in ("object", "record", "row", "entity"):
+            pattern += "|contenttype(id)?|(table|model)(name)?"
+        matches = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
+        return next(matches, None) if stem else None
+
+    def parts(self, table: str) -> list[str]:
+        """Return a table and all its partitions and inheriting tables."""
+        tables = [self.canonical_name(table)]
+        for name in tables:
+            tables.extend(self._child_tables.get(name, ()))
+        return tables
+
+    def is_partitioned(self, table: str) -> bool:
+        """Return whether a table has partitions."""
+        return self.canonical_name(table) in self._partitioned
+
+    def has_row_addresses(self, table: str) -> bool:
+        """Return whether ``ctid`` identifies a row of a PostgreSQL table, and the role may read it."""
+        is_undivided = not (self.is_partitioned(table) or self.parts(table)[1:])
+        return is_undivided and table in self._relations and self._relations[table].can_read_all_columns
+
+    def is_small(self, table: str) -> bool:
+        """Return whether PostgreSQL's statistics give a table and its parts at most ``_SMALL_TABLE_PAGES``."""
+        relations = [self._relations.get(part) for part in self.parts(table)]
+        return sum(math.inf if relation is None else relation.pages for relation in relations) <= _SMALL_TABLE_PAGES
+
+    def partition_of(self, table: str) -> list[str]:
+        """Return the partitioned tables that contain this one."""
+        return [parent for parent in sorted(self._partitioned) if self.canonical_name(table) in self.parts(parent)[1:]]
+
+    def overlap(self, one: str, other: str) -> bool:
+        """Return whether two names can reach the same rows."""
+        return not set(self.parts(one)).isdisjoint(self.parts(other))
+
+    def is_view_of(self, view: str, table: str) -> bool:
+        """Return whether ``view`` is a view whose definition mentions the table, directly or through other views."""
+        if self.has_table(view):
+            return False
+        schema, name = split_name(view)
+        views = {view_name.lower(): view_name for view_name in self._inspector.get_view_names(schema)}
+        words = {name.lower()} & set(views)
+        while pending := words & set(views):
+            definition = self._inspector.get_view_definition(views.pop(pending.pop()), schema)
+            words.update(re.findall(r"\w+", definition.lower()))
+        return bool(words) and any(
+            last_name(table_name) in words for table_name in (*self.parts(table), *self.partition_of(table))
+        )
+
+    # Indexes
+
+    def primary_key(self, table: str) -> tuple[str, ...]:
+        """Return the primary key's columns, if there is one."""
+        schema, name = split_name(table)
+        return tuple(self._inspector.get_pk_constraint(name, schema)["constrained_columns"])
+
+    def unique_keys(self, table: str) -> list[tuple[str, ...]]:
+        """Return the unique keys, starting with the primary key."""
+        if self.is_postgres:
+            return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quote_table(table)})]
+        return [columns for columns, unique in self._list_indexes(table) if unique and columns and all(columns)]
+
+    def is_unique(self, table: str, columns: Sequence[str]) -> bool:
+        """Return whether the database guarantees that the columns identify one row."""
+        return any(set(key) <= set(columns) for key in self.unique_keys(table))
+
+    def has_index(self, table: str, columns: Sequence[str]) -> bool:
+        """Return whether an index begins with the columns, on the table or on each of its partitions."""
+        if any(index_columns[: len(columns)] == tuple(columns) for index_columns, _ in self._list_indexes(table)):
+            return True
+        partitions = self._child_tables.get(self.canonical_name(table), ())
+        return self.is_partitioned(table) and all(self.has_index(partition, columns) for partition in partitions)
+
+    def _list_indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
+        """Return the columns and uniqueness of each complete index. An expression appears as an empty name."""
+        schema, name = split_name(table)
+        primary_index = [(self.primary_key(table), True)]
+        if self.is_postgres:
+            return primary_index + [
+                (tuple(column or "" for column in index["column_names"]), index["unique"])
+                for index in self._inspector.get_indexes(name, schema)
+                if "postgresql_where" not in index.get("dialect_options", {})
+            ]
+        rows = self.db.execute(statement("index_columns", "sqlite"), {"name": name}).all()
+        indexes = groupby(rows, key=lambda row: (row[0], row[1]))
+        return primary_index + [(tuple(row[2] or "" for row in group), bool(unique)) for (_, unique), group in indexes]
+
+    # Foreign keys
+
+    def to(self, table: str) -> list[ForeignKey]:
+        """Return the foreign keys that refer to a table or to one of its partitions."""
+        parts = self.parts(table)
+        keys = [self._normalised(key) for key in self._foreign_keys if key.to in parts]
+        # PostgreSQL repeats a foreign key for each partition of the table that it refers to.
+        return [key for key in keys if key.to == parts[0] or replace(key, to=parts[0]) not in keys]
+
+    def resets(self, key: ForeignKey) -> bool:
+        """Return whether deleting a referred row resets the key's columns, so that the referring row stays."""
+        nullable = key.action == "SET NULL" and not set(key.columns) <= self.not_null_columns(key.table)
+        return nullable or key.action == "SET DEFAULT"
+
+    def of(self, table: str) -> list[ForeignKey]:
+        """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
+        tables = {*self.parts(table), *self.partition_of(table)}
+        keys = [self._normalised(key) for key in self._foreign_keys if key.table in tables]
+        # PostgreSQL repeats a foreign key for each partition of the table that it refers to. Drop the copies.
+        return [key for key in keys if not any(replace(key, to=parent) in keys for parent in self.partition_of(key.to))]
+
+    @cached_property
+    def _foreign_keys(self) -> list[ForeignKey]:
+        keys = []
+        rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
+        for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
+            _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
+            parent = _unquoted(parents[0]) if self.is_postgres else self.canonical_name(parents[0])
+            if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
+                keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
+        return keys
+
+    def _normalised(self, key: ForeignKey) -> ForeignKey:
+        """Correct the case of the referred columns, which SQLite reports as they were typed."""
+        if self.is_postgres:
+            return key
+        return replace(key, referred=tuple(_match_case(name, list(self.columns(key.to))) for name in key.referred))
+
+
+def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozenset[tuple[str, str]]:
+    """Return the table and identity of each foreign key with an ON DELETE action on ``tables``, or on any table."""
+    dialect = dialect_of(db)
+    names = tables and json.dumps(
+        [quote_table(name) if dialect == "postgres" else split_name(name)[1] for name in tables]
+    )
+    return frozenset(map(tuple, db.execute(statement("cascades", dialect), {"tables": names})))
+
+
+def _by_policy(records: Iterable[PolicyRecord]) -> dict[str, list[PolicyRecord]]:
+    installed = (record for record in records if record.policy.table)
+    return {name: list(group) for name, group in groupby(installed, key=lambda record: record.policy.name)}
+
+
+def _match_case(name: str, actual_names: Sequence[str]) -> str:
+    return next((actual_name for actual_name in actual_names if actual_name.lower() == name.lower()), name)
+
+
+def _unquoted(name: str) -> str:
+    return name.replace('"', "")
+
+
+__getattr__ = lazy_names(
+    __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
+)
+
+
+create_dicts(globals())

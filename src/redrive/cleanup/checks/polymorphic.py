@@ -1,0 +1,116 @@
+"""Recognise references that can point to several tables, from a table's columns and a sample of its rows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import sqlalchemy as sa
+
+from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.checks.hold_check import Problem
+from redrive.cleanup.database.columns import split_name, table_clause
+from redrive.cleanup.policies.naming import matching_names, singular_stem, to_snake_case
+from redrive.cleanup.selection.rows import Rows
+from redrive.cleanup.selection.target import is_lock_conflict
+
+SAMPLE_SIZE: Final = 1000
+"""The number of rows whose values are compared with table names."""
+_TYPE_NAME: Final = (
+    r"(.*_)?(model|table)(_?(name|id))?"
+    r"|(.*_)?(entity|object|resource|record|target|owner|parent|ref)_?(type|kind|class)"
+)
+_TYPE_VALUE: Final = re.compile(r"[A-Za-z_][\w.:\\]{0,99}")
+_ID_SUFFIX: Final = r"_?(id|uuid|pk|key)$"
+
+
+class TypeColumn(NamedTuple):
+    """The column that records which table a polymorphic reference points to."""
+
+    name: str
+    value: str | None
+    """The sampled value that names the parent table, if there is one."""
+
+
+def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report child tables in which a cleanup could delete rows that belong to a different parent table.
+
+    This happens with a polymorphic reference, such as ``object_id`` with ``object_type``, if the policy matches the ID
+    but does not filter by the type column.
+    """
+    for link in dict.fromkeys((*(node.path[-1] for node in rows.graph.nodes[1:]), *rows.graph.nullified)):
+        where = (link.where or "").lower()
+        if link.enforced or where == "true":
+            continue
+        # A column such as tenant_id, which both tables have, only qualifies a composite reference.
+        identifying_columns = [child_column for child_column, referred in link.pairs if child_column != referred]
+        for column in _unconstrained_columns(catalog, link.table, link.parent):
+            candidates = type_columns(catalog, link.table, link.parent) if column in identifying_columns else []
+            if candidates and not any(
+                candidate.name.lower() in where or candidate.name in link.columns for candidate in candidates
+            ):
+                name, value = candidates[0]
+                message = f"{link.table}.{column} looks polymorphic: rows with any {name} would be deleted"
+                hint = f"""add where = "{name} = '{value or "..."}'" to the child"""
+                yield True, message, f'{hint}, or where = "true" if all rows refer to {link.parent}'
+
+
+def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
+    """Yield each ID column of a table that may refer to ``parent``, with the type column that names ``parent``."""
+    ids = matching_names(_unconstrained_columns(catalog, table, parent), rf".+{_ID_SUFFIX}")
+    for type_column in type_columns(catalog, table, parent) if ids else ():
+        if type_column.value is not None:
+            paired_ids = [name for name in ids if catalog.type_column(table, name) == type_column.name]
+            yield from ((name, type_column) for name in paired_ids or ids)
+
+
+def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeColumn]:
+    """Return the columns of ``table`` that may say which table a polymorphic reference points to.
+
+    Columns whose sampled values are table names come first, then those that only have a name like ``object_type``.
+    """
+    tables = {singular_stem(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
+    parent_stem, columns = singular_stem(split_name(parent)[1]), {}
+    for name, values in _sample_text_columns(catalog, table).items():
+        value = next((value for value in values if parent_stem in _stems(value)), None)
+        table_name_count = sum(not tables.isdisjoint(_stems(value)) for value in values)
+        # At least half of the values must name tables, and they must include the parent or two such values.
+        if (value or table_name_count > 1) and 2 * table_name_count >= len(values):
+            columns[name] = TypeColumn(name, value)
+    for name in matching_names(catalog.columns(table), _TYPE_NAME):
+        columns.setdefault(name, TypeColumn(name, None))
+    return list(columns.values())
+
+
+def _unconstrained_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
+    """Return the columns that have no foreign key, and that are not named after ``parent`` as ``note_id`` is."""
+    constrained = {name for key in catalog.of(table) for name in key.columns}
+    parent_stem = singular_stem(split_name(parent)[1])
+    stems = {name: singular_stem(re.sub(_ID_SUFFIX, "", to_snake_case(name))) for name in catalog.columns(table)}
+    return [
+        name
+        for name, stem in stems.items()
+        if name not in constrained and not (stem and (parent_stem.endswith(stem) or stem.endswith(parent_stem)))
+    ]
+
+
+def _stems(value: str) -> set[str]:
+    """Return the tables that a value such as ``Post``, ``res.partner`` or ``App\\Models\\Post`` could name."""
+    return {singular_stem(value), singular_stem(re.split(r"[.:\\]", value)[-1])}
+
+
+def _sample_text_columns(catalog: SchemaCatalog, table: str) -> dict[str, list[str]]:
+    """Return the distinct values of each text column that contains nothing but identifiers."""
+    names = [name for name, column_type in catalog.columns(table).items() if isinstance(column_type, sa.String)]
+    columns = table_clause(table, dict.fromkeys(names, sa.Text())).c
+    query = sa.select(*(sa.func.substr(sa.cast(column, sa.Text()), 1, 101) for column in columns)).limit(SAMPLE_SIZE)
+    try:
+        with catalog.db.begin_nested():
+            rows = catalog.db.execute(query).all() if names else []
+    except sa.exc.DBAPIError as exc:
+        if is_lock_conflict(exc):
+            raise
+        return {}  # the role may not read every column
+    samples = {name: sorted({row[number] for row in rows if row[number]}) for number, name in enumerate(names)}
+    return {name: values for name, values in samples.items() if all(map(_TYPE_VALUE.fullmatch, values))}

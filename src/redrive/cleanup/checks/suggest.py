@@ -1,0 +1,337 @@
+"""Draft a commented policy from a live schema.
+
+Columns are recognised by type and name. Where a guess could be wrong, the draft chooses the option that deletes less.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import textwrap
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.catalog.links import nullable_columns
+from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns
+from redrive.cleanup.checks.indexes import missing_indexes
+from redrive.cleanup.checks.polymorphic import polymorphic_references
+from redrive.cleanup.database.columns import NUMBERS, split_name, table_clause
+from redrive.cleanup.policies.naming import HOLD, matching_names, to_snake_case
+from redrive.cleanup.policies.options import build
+from redrive.cleanup.policies.policy import UNITS, RetentionPolicy, last_name
+from redrive.cleanup.selection.rows import Rows
+from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.spelling import did_you_mean
+from redrive.domain.units import DAY
+from redrive.errors import ConfigError, InvalidInput, NotFound
+
+# Patterns match names in snake case. Earlier patterns are preferred.
+_TENANT_PATTERNS: Final = tuple(
+    rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
+)
+_EXPIRY_PATTERN: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|valid_until"
+_DELETION_PATTERN: Final = r"(retain|keep)_until|(delete|purge)_after|purge_(at|on)"
+_DISPOSABLE_PATTERN: Final = r"(.*_)?(session|token|cache|lock|lease|nonce|otp|challenge|verification|reset)s?"
+"""The name of a table whose rows are useless once they have expired, unlike a poll, a subscription or a contract."""
+_AGE_PATTERNS: Final = (
+    r"(closed|resolved)_(at|on)",
+    r"(date_)?(creat|insert).*",
+    r"(?!.*(updat|modif|edit|delet|birth)).*",
+    r".*",
+)
+"""A closing time comes first, because it is NULL while a ticket or case is open, and NULL never expires."""
+_TIME_PATTERN: Final = (
+    r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires|until|after)"
+    r"|(create|update|delete|expire)[ds]?at"
+)
+_RELEASED_PATTERN: Final = r"(is_)?(released|lifted)(_at|_on)?"
+_MAX_DEPTH: Final = 4
+"""The number of foreign keys that are followed to find a tenant or nested children."""
+_SAMPLE_SIZE: Final = 1000
+
+
+def suggest(db: Connection, table: str, database: str | None = None, policies: Sequence[RetentionPolicy] = ()) -> str:
+    """Return a policy for a table as TOML.
+
+    ``database`` is the URL or ``env:NAME`` by which ``db`` was opened, and ``policies`` are the existing policies.
+    """
+    schema, name = split_name(table)
+    tables = [
+        f"{schema}.{table_name}" if schema else table_name for table_name in sa.inspect(db).get_table_names(schema)
+    ]
+    if table not in tables:
+        hint = did_you_mean(table, tables, "use SCHEMA.TABLE, or --database if it is in another database")
+        raise NotFound(f"there is no table {table}", param="table", hint=hint)
+    draft = _Draft(
+        SchemaCatalog(db),
+        table,
+        [table_name for table_name in tables if not last_name(table_name).startswith("redrive_")],
+        policies,
+    )
+    policy_name = re.sub(r"[^a-z0-9]+", "_", to_snake_case(name)).strip("_")
+    return draft.write(f"{policy_name}_rows" if policy_name == OWN_RETENTION else policy_name or "rows", database)
+
+
+class _Draft:
+    def __init__(
+        self, catalog: SchemaCatalog, table: str, tables: list[str], policies: Sequence[RetentionPolicy]
+    ) -> None:
+        self._catalog = catalog
+        self._table = table
+        self._other_tables = [name for name in tables if name != table and not catalog.partition_of(name)]
+        self._policies = policies
+        self._columns = catalog.columns(table)
+        required = catalog.not_null_columns(table) | set(catalog.primary_key(table))
+        self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
+        self._hold_tables = [name for name in tables if name != table and matching_names([split_name(name)[1]], HOLD)]
+        self._options: dict[str, Any] = {}
+        self._lines: list[str] = []
+
+    def write(self, name: str, database: str | None) -> str:
+        self._add_comment("Review each option, add this policy to redrive.toml, and run:")
+        self._lines += [f"#   redrive sweep install && redrive sweep check {name}", f"[cleanup.{name}]"]
+        self._set_option("table", self._table)
+        if database is not None and re.search(r"://[^/]*:.*@|password=", database):
+            self._set_option("database", "env:DATABASE_URL", "Set this variable to the URL, which contains a password.")
+        elif database is not None:
+            self._set_option("database", database)
+        if self._key:
+            self._set_option("key", _one_or_list(self._key))
+        else:
+            self._add_comment(
+                "REVIEW: the table has no unique key on NOT NULL columns. Add one, and set key to its columns."
+            )
+        self._suggest_tenant()
+        self._suggest_age()
+        self._suggest_holds()
+        self._set_option("max_share", "20%", "A sweep that would delete more of any table waits for confirmation.")
+        if children := [*self._children(self._table), *self._polymorphic_children()]:
+            self._add_comment(
+                "These tables refer to this one. Uncomment a line to delete its rows too or, with set_null, to keep "
+                "them and clear the reference. Until then, a foreign key "
+                "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
+            )
+            self._lines += ["children = [", *(f"  # {_to_toml(child)}," for child in children), "]"]
+        self._list_consequences(name)
+        return "\n".join([*self._lines, ""])
+
+    def _suggest_tenant(self) -> None:
+        """Choose the nearest tenant column. Nullable ones are skipped, because rows without a tenant never expire."""
+        paths: list[tuple[str, tuple[str, ...]]] = [(self._table, ())]
+        for table, via in paths:
+            required = self._catalog.not_null_columns(table) | set(self._catalog.primary_key(table))
+            if candidates := matching_names(sorted(required), *_TENANT_PATTERNS):
+                tenant = {"via": _one_or_list(via), "column": candidates[0]} if via else candidates[0]
+                self._set_option(
+                    "tenant",
+                    tenant,
+                    f"Each tenant is swept and reported separately.{_other_candidates_note(candidates)}",
+                )
+                return
+            for key in self._catalog.of(table) if len(via) < _MAX_DEPTH else ():
+                if len(key.columns) == 1 and key.columns[0] in required and key.to not in dict(paths):
+                    paths.append((key.to, (*via, *key.columns)))
+        self._set_option("tenant", False, "No NOT NULL column looks like a tenant.")
+
+    def _suggest_age(self) -> None:
+        """Choose by name the time column that decides when a row is deleted.
+
+        A column that stores a deletion deadline becomes ``expires``. Otherwise, write ``age`` and ``keep``.
+        """
+        units = dict(self._time_columns())
+        times = [name for name in units if not matching_names([name], HOLD)]
+        deadlines = matching_names(
+            times,
+            _DELETION_PATTERN,
+            *([_EXPIRY_PATTERN] if matching_names([split_name(self._table)[1]], _DISPOSABLE_PATTERN) else []),
+        )
+        candidates = list(dict.fromkeys([*deadlines, *matching_names(times, *_AGE_PATTERNS)]))
+        if not candidates:
+            self._add_comment(
+                'REVIEW: no time column was found. Set age and keep, and unit = "s" if the time is a number.'
+            )
+            return
+        if deadlines:
+            self._set_option(
+                "expires",
+                candidates[0],
+                f"A row is deleted once this time has passed.{_other_candidates_note(candidates)}",
+            )
+        else:
+            self._set_option(
+                "age", candidates[0], f"The retention period starts at this time.{_other_candidates_note(candidates)}"
+            )
+            self._set_option("keep", "10y", 'Replace this with your retention period, such as "90d", "18mo" or "7y".')
+            for name in matching_names(times, _EXPIRY_PATTERN)[:1]:
+                self._add_comment(f'If rows are useless after {name}, replace age and keep with expires = "{name}".')
+        if unit := units[candidates[0]]:
+            self._set_option("unit", unit, f"Inferred from the values of {candidates[0]}.")
+
+    def _time_columns(self) -> Iterator[tuple[str, str | None]]:
+        """Yield each column that stores a time, with its unit if it is numeric."""
+        is_postgres = self._catalog.is_postgres
+        for name, column_type in self._columns.items():
+            is_time_type = isinstance(column_type, sa.DateTime | sa.Date)
+            if is_time_type and is_postgres:
+                yield name, None
+            elif is_time_type or (
+                matching_names([name], _TIME_PATTERN) and (isinstance(column_type, NUMBERS) or not is_postgres)
+            ):
+                column = table_clause(self._table, {name: sa.types.NullType()}).c[name]
+                sample = sa.select(column).where(column.is_not(None)).limit(_SAMPLE_SIZE).subquery()
+                value = self._catalog.db.scalar(sa.select(sa.func.max(sample.c[0])))
+                if isinstance(value, int | float):
+                    # Guess the unit: it must place the largest sampled value 1 to 200 years after the Unix epoch.
+                    yield from ((name, unit) for unit, us in UNITS.items() if 1 < value * us / (365 * DAY) < 200)
+                elif not isinstance(column_type, NUMBERS):
+                    yield name, None
+
+    def _suggest_holds(self) -> None:
+        """Write the ``holds`` option from the columns and tables whose names suggest legal holds.
+
+        If a possible hold is unclear, including one on a parent table, leave the option commented out for review.
+        """
+        sources = [self._hold_column(name) for name in matching_names(self._columns, HOLD)]
+        tables = {table: self._hold_table(table) for table in self._hold_tables}
+        sources += filter(None, tables.values())
+        value = _one_or_list(sources) if sources else False
+        unclear_sources = [table for table, source in tables.items() if source is None]
+        for owner in ancestors(self._catalog, [self._table])[1:]:
+            declared = declared_sources(self._policies)
+            if inherited := [str(holds) for table, holds in declared if self._catalog.overlap(table, owner)]:
+                self._add_comment(f"Rows inherit the holds on {owner}: {', '.join(dict.fromkeys(inherited))}.")
+            elif columns := undeclared_columns(self._catalog, owner, self._policies):
+                self._add_comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
+                unclear_sources += [f"{owner}.{name}" for name in columns]
+        if unclear_sources:
+            self._add_comment(
+                f"REVIEW: check whether {', '.join(unclear_sources)} can hold these rows, then complete this option."
+            )
+            self._lines.append(f"# holds = {_to_toml(value)}")
+            self._options["holds"] = value
+        elif sources:
+            self._set_option("holds", value, "Recognised by name. Add any other source of legal holds.")
+        else:
+            self._set_option(
+                "holds",
+                False,
+                'No legal holds were recognised on this table. For a flag, use { column = "legal_hold" }.',
+            )
+
+    def _hold_column(self, name: str) -> dict[str, Any]:
+        """Describe a hold on the row. A time is read as the start of the hold, unless it is named like an end."""
+        column_type = self._columns[name]
+        if isinstance(column_type, sa.Boolean) or matching_names([name], ".*until"):
+            return {"column": name}
+        if isinstance(column_type, NUMBERS) and not matching_names(
+            [name], _TIME_PATTERN, ".*_id"
+        ):  # a flag, or a numeric time
+            return {"where": f"coalesce({self._quote(name)}, 0) <> 0"}
+        return {"where": f"{self._quote(name)} IS NOT NULL"}
+
+    def _hold_table(self, table: str) -> dict[str, Any] | None:
+        """Build the ``holds`` entry for a legal hold table, or return None if its link to the swept table is unclear.
+
+        ``object`` is the hold's column that identifies the protected row, and ``names`` is the column that it refers to
+        if that is not the key.
+        """
+        columns, source = self._catalog.columns(table), dict[str, Any](table=table)
+        keys = [key for key in self._catalog.to(self._table) if self._catalog.overlap(key.table, table)]
+        stem = re.escape(to_snake_case(split_name(self._table)[1]).removesuffix("s"))
+        if len(keys) == 1:
+            source["object"] = _one_or_list(keys[0].columns)
+            if keys[0].referred != self._key:
+                source["names"] = _one_or_list(keys[0].referred)
+        elif not keys and (linked := matching_names(columns, rf"{stem}s?(_?id)?")):
+            source["object"] = linked[0]
+        else:
+            return None
+        tenant = self._options["tenant"]
+        if (column := tenant["column"] if isinstance(tenant, dict) else tenant) in columns:
+            source["tenant"] = column
+        if released := matching_names(columns, _RELEASED_PATTERN):
+            source["released"] = released[0]
+        elif active := matching_names(columns, "(is_)?active"):
+            source["active"] = active[0]
+        return source
+
+    def _children(self, *path: str) -> Iterator[dict[str, Any]]:
+        """Yield a ``children`` entry for each table whose foreign keys would block deleting rows from ``path[-1]``."""
+        catalog, seen_keys = self._catalog, set()
+        for key in catalog.to(path[-1]) if len(path) <= _MAX_DEPTH else ():
+            table = self._partitioned_parent(key.table)
+            excluded = any(catalog.overlap(table, hold_table) for hold_table in self._hold_tables)
+            if excluded or key.action.startswith("SET") or (table, key.columns) in seen_keys:
+                continue
+            seen_keys.add((table, key.columns))
+            child = {"table": table, "column": _one_or_list(key.columns)}
+            if key.action != "CASCADE" and nullable_columns(catalog, table, key.columns):
+                yield child | {"action": "set_null"}
+                continue
+            if any(catalog.overlap(table, ancestor) for ancestor in path):
+                continue
+            nested = list(self._children(*path, table))
+            if nested or key.action != "CASCADE":
+                yield child | ({"children": nested} if nested else {})
+
+    def _polymorphic_children(self) -> Iterator[dict[str, Any]]:
+        """Yield a ``children`` entry for each polymorphic reference whose rows name the swept table."""
+        for table in self._other_tables if len(self._key) == 1 else ():
+            references = () if table in self._hold_tables else polymorphic_references(self._catalog, table, self._table)
+            for column, type_column in references:
+                if not matching_names([column], *_TENANT_PATTERNS):
+                    yield {
+                        "table": table,
+                        "column": column,
+                        "where": f"{self._quote(type_column.name)} = '{type_column.value}'",
+                    }
+
+    def _list_consequences(self, name: str) -> None:
+        """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
+        try:
+            rows = Rows.reflect(self._catalog.db, build(name, **self._options))
+        except (ConfigError, InvalidInput) as exc:
+            self._add_comment(
+                f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else "")
+            )
+            return
+        if cascades := dict.fromkeys(node.table for node in rows.graph.nodes[1:]):
+            self._add_comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")
+        if indexes := dict.fromkeys(missing.fix for missing in missing_indexes(self._catalog, rows)):
+            self._add_comment("Create these indexes before the first sweep:")
+            self._lines += [f"#   {line}" for index in indexes for line in f"{index};".splitlines()]
+
+    def _partitioned_parent(self, table: str) -> str:
+        """Return the table that a partition belongs to, or the table itself."""
+        return next(iter(self._catalog.partition_of(table)), table)
+
+    def _quote(self, name: str) -> str:
+        return self._catalog.db.dialect.identifier_preparer.quote(name)
+
+    def _set_option(self, option: str, value: object, comment: str = "") -> None:
+        self._options[option] = value
+        self._add_comment(comment)
+        self._lines.append(f"{option} = {_to_toml(value)}")
+
+    def _add_comment(self, text: str) -> None:
+        self._lines += [f"# {line}" for line in textwrap.wrap(text, 100)]
+
+
+def _other_candidates_note(candidates: list[str]) -> str:
+    return f" Other candidates: {', '.join(candidates[1:])}." if candidates[1:] else ""
+
+
+def _one_or_list(values: Iterable[object]) -> object:
+    first, *remaining = values
+    return [first, *remaining] if remaining else first
+
+
+def _to_toml(value: object) -> str:
+    """Format a value as inline TOML."""
+    if isinstance(value, dict):
+        return "{ " + ", ".join(f"{name} = {_to_toml(item)}" for name, item in value.items()) + " }"
+    return f"[{', '.join(map(_to_toml, value))}]" if isinstance(value, list) else json.dumps(value, ensure_ascii=False)

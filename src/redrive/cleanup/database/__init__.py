@@ -1,0 +1,1 @@
+"""Columns and values in a swept database, and redrive's own tables and locks there."""

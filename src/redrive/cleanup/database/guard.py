@@ -1,0 +1,111 @@
+"""The guard: PostgreSQL advisory locks that keep a batch and a new legal hold from overlapping.
+
+Each tenant has two locks. Transactions that write holds share the *writers* lock until they end, and batches share the
+*batches* lock, so neither group waits for its own members.
+
+- A writer's trigger takes the writers lock. It then waits for running batches, by taking the batches lock exclusively
+  and releasing it at once.
+- A batch takes the writers lock exclusively, which waits for uncommitted holds. It takes the batches lock and releases
+  the writers lock.
+
+PostgreSQL grants locks in order of arrival, so neither group starves. For the same reason, new writers queue behind a
+batch that waits for the writers lock. A batch therefore first waits for each current writer individually, on a lock
+named after its transaction ID. A long transaction makes the batch time out there, where it delays nobody.
+
+The trigger function of earlier releases, ``redrive_guard_tenants``, holds the batches lock until its transaction ends,
+so it also excludes current batches. Batches of earlier releases ignore the writers lock. They refuse to run without
+that function's triggers, which is why the current function has another name.
+
+SQLite has a single writer and needs no locks.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.database.columns import quote_table, split_name
+from redrive.cleanup.database.identifiers import uuid_notations
+from redrive.cleanup.database.tables import dialect_of, statement
+from redrive.cleanup.policies.policy import Holds
+from redrive.errors import ConfigError
+
+EVERY_TENANT: Final = ""
+"""The guard's tenant name for holds that apply to all tenants."""
+
+
+def share_guard(db: Connection, sweep: str, tenant: str) -> None:
+    """Wait for uncommitted holds on the tenant and cancellations of the sweep, and block new ones until commit.
+
+    Call this before reading holds, so that the read sees all of them. After an error, the connection may be closed.
+    """
+    if dialect_of(db) == "sqlite":
+        return
+    tenants = [EVERY_TENANT, *uuid_notations(tenant)]
+    if not _enter_guard(db, sweep, tenants, has_waited=False):
+        db.execute(statement("await_writers"), {"tenants": tenants}).all()
+        _enter_guard(db, sweep, tenants, has_waited=True)
+
+
+def _enter_guard(db: Connection, sweep: str, tenants: list[str], *, has_waited: bool) -> bool:
+    """Take the batches locks and return true. Unless the batch ``has_waited`` for them, writers make it give up."""
+    parameters = {"sweep": f"redrive sweep {sweep}", "tenants": tenants, "has_waited": has_waited}
+    try:
+        return bool(db.execute(statement("guard_share"), parameters).all())
+    except BaseException:
+        db.invalidate()  # the session may still have the writers lock, which a rollback would not release
+        raise
+
+
+def stop_batches(db: Connection, sweep: str) -> None:
+    """Wait for the sweep's running batches, and block new ones until this transaction ends."""
+    _lock_exclusively(db, f"redrive sweep {sweep}")
+
+
+def admit_alone(db: Connection, sweep: str) -> None:
+    """Block other transactions from adding partitions to the sweep until this one ends."""
+    _lock_exclusively(db, f"redrive admission {sweep}")
+
+
+def _lock_exclusively(db: Connection, name: str) -> None:
+    """Take the advisory lock ``name`` until the transaction ends."""
+    if dialect_of(db) == "postgres":
+        db.execute(statement("guard_alone"), {"name": name}).all()
+
+
+def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None:
+    """Return a counter of changes to the tenant's holds, or None if no trigger counts them.
+
+    Raises :class:`ConfigError` if the guard triggers are missing on PostgreSQL, where deleting would then be unsafe.
+    """
+    if holds is None:
+        return None
+    dialect = dialect_of(db)
+    parameters = {**trigger_parameters(db, holds), "tenant": tenant}
+    lacks_trigger, version, needs_merging = db.execute(statement("hold_version", dialect), parameters).one()
+    if lacks_trigger and dialect == "sqlite":
+        return None
+    if lacks_trigger:
+        raise ConfigError(
+            f"{holds.table} lacks the triggers that make a sweep wait for new holds",
+            param="cleanup",
+            hint="run: redrive sweep install; until then nothing is deleted",
+        )
+    if needs_merging:  # writers merge the rows too, but only under READ COMMITTED
+        db.execute(sa.select(sa.func.redrive_merge_hold_changes()))
+    return int(version)
+
+
+def check_holds(db: Connection, holds: Holds) -> None:
+    """Raise :class:`ConfigError` if the legal hold table is a view, since base table writes would bypass triggers."""
+    schema, table = split_name(holds.table)
+    if table in sa.inspect(db).get_view_names(schema):
+        raise ConfigError(f"{holds.table} is a view", param="holds", hint="name the table that holds are written to")
+
+
+def trigger_parameters(db: Connection, holds: Holds) -> dict[str, str | None]:
+    """Return the parameters of the trigger statements: the hold table and its tenant column."""
+    table = quote_table(holds.table) if dialect_of(db) == "postgres" else split_name(holds.table)[1]
+    return {"holds": table, "column": holds.tenant}

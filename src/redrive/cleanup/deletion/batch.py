@@ -1,0 +1,373 @@
+"""One batch of a partition: a transaction on the swept database that checks holds and then deletes.
+
+Safety depends on the order of statements: acquire the guard, lock the rows, evaluate the conditions, delete.
+"""
+
+from __future__ import annotations
+
+import enum
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive._compat import lazy_names
+from redrive.cleanup.database.columns import expression
+from redrive.cleanup.database.guard import hold_version, share_guard
+from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
+from redrive.cleanup.deletion.rejections import RejectedRows
+from redrive.cleanup.deletion.removal import RemovedRows, remove
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
+from redrive.cleanup.selection.rows import Rows
+from redrive.domain.payload import canonical_json
+from redrive.domain.units import HOUR, MINUTE
+from redrive.errors import ConfigError
+from redrive.process.shared_objects import create_dicts
+from redrive.worker.context import LeaseLost
+
+LEFT_US: Final = 4 * HOUR
+"""How long a worker without the right policy leaves a delivery to other workers."""
+POLICY_MISMATCH: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
+BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
+"""The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
+FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
+"""Whether a partition's problem makes its attempts fail until an operator fixes it, as a renamed column does."""
+_LOCK_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
+_UPDATE_PARTITION: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
+_SELECT_SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
+_SELECT_SWEEP_AND_TIME: Final = {
+    dialect: _SELECT_SWEEP.add_columns(expression(sql_text("own_time", dialect)).label("own_time"))
+    for dialect in ("postgres", "sqlite")
+}
+_INSERT_RECEIPT: Final = sa.insert(RECEIPT)
+
+
+class PartitionResult(enum.StrEnum):
+    """The outcome of one sweep partition. For every outcome except ``DONE``, the partition's job ends as ``no_op``."""
+
+    DONE = "done"
+    """Every removable row was removed."""
+    EMPTY = "empty"
+    """No row had expired."""
+    GONE = "gone"
+    """No row had expired, and the tenant no longer exists."""
+    HELD = "held"
+    """Every expired row is held."""
+    BLOCKED = "blocked"
+    """Nothing was deleted, and some expired rows are still referenced or have an unexpired child."""
+    NARROWED = "narrowed"
+    """The retention period was lengthened after the sweep began."""
+    DISABLED = "disabled"
+    """The policy is disabled, or has differed from the sweep's for hours."""
+    CANCELLED = "cancelled"
+    """The sweep was cancelled."""
+
+
+RESUMABLE: Final = (PartitionResult.CANCELLED, PartitionResult.DISABLED)
+"""The results of partitions that ``sweep resume`` runs again."""
+
+
+class NoPartition(Exception):
+    """The swept database has no partition for the delivery."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchResult:
+    """The outcome of one transaction."""
+
+    deleted: int
+    result: PartitionResult | None
+    """Set once the partition is done."""
+    chosen: int = 0
+    """The number of candidate rows."""
+    again: bool = False
+    """Whether removable rows remain before the cursor, so that the next batch starts from the beginning."""
+    wait_us: int = 0
+    """How long to leave the partition to a worker that has the sweep's policy."""
+    rejected: str | None = None
+    """Set if the partition cannot continue because the database rejects its remaining rows. Describes them."""
+
+
+def process_batch(
+    db: Connection,
+    rows: Rows,
+    policy: RetentionPolicy,
+    delivery: str,
+    fence: int,
+    size: int,
+    clock: Callable[[], int],
+    *,
+    skip: str | None = None,
+) -> BatchResult:
+    """Remove up to ``size`` rows, and finish the partition if no removable row remains.
+
+    A partition is the part of a sweep that the job ``delivery`` processes. ``fence`` is the attempt's fencing token,
+    which is higher for each later attempt.
+
+    With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
+
+    Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
+    """
+    now = clock()
+    partition = _lock_partition(db, delivery, fence)
+    if partition.result is not None:
+        return BatchResult(0, PartitionResult(partition.result))
+    versions = {"policy_version": policy.version, "hold_version": _lock_holds(db, rows, partition)}
+    sweep = db.execute(_SELECT_SWEEP_AND_TIME[dialect_of(db)], {"mine": partition.sweep}).one()
+    if sweep.cancelled_at is not None:
+        return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
+    if not policy.enabled:
+        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
+    if not rows.graph.can_continue_sweep(sweep.subject):
+        return _postpone_partition(db, partition, now, versions)
+    if not rows.graph.unique:
+        raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
+    admitted_scope, cutoff_at = _read_boundaries(db, rows, policy, sweep, partition)
+    # The scope may shrink from the one authorised when the sweep began, but must never grow beyond it.
+    scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
+
+    unvisited = scope.starting_after(partition.cursor)
+    removal = (
+        remove(db, rows, policy, unvisited, size, sweep.secret, partition.sweep)
+        if skip is None
+        else _skip_next_row(db, rows, unvisited)
+    )
+    rejections = _track_rejections(RejectedRows.from_bounds(partition.bounds), removal, skip)
+    changes: dict[str, Any] = {
+        "fence": fence,
+        "cursor": removal.last,
+        "began_at": partition.began_at or now,
+        "problem": None,
+        "differs_at": None,
+        **versions,
+    }
+    if removal.deleted or removal.children:
+        changes |= _write_receipt(db, partition, removal, {"at": now, **versions, "cutoff_at": cutoff_at})
+    result, rejection_message, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
+    pass_ended = removal.chosen < size or rejections.exhausted
+    if pass_ended:
+        changes["cursor"] = None
+        remaining = _count_remaining(db, rows, scope, partition, removal)
+        if remaining.free == 0:
+            narrowed = _count_narrowed(db, rows, admitted_scope, scope, remaining)
+            result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
+            changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
+            bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
+            rejections = RejectedRows()
+        else:
+            rejections, rejection_message = _plan_next_pass(rejections, policy, remaining, deleted)
+            changes["problem"] = rejection_message
+    if (bounds := rejections.to_bounds(bounds)) != partition.bounds:
+        changes["bounds"] = bounds
+    changes["took_us"] = (partition.took_us or 0) + clock() - now
+    db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
+    return BatchResult(
+        removal.deleted, result, removal.chosen, again=pass_ended and result is None, rejected=rejection_message
+    )
+
+
+def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
+    """Count, without locks, up to ``limit`` rows that a partition's next batch may remove."""
+    partition = db.execute(sa.select(PARTITION).where(PARTITION.c.delivery == delivery)).one_or_none()
+    if partition is None or partition.result is not None or not rows.policy.enabled:
+        return 0
+    sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
+    if sweep.cancelled_at is not None or not rows.graph.can_continue_sweep(sweep.subject):
+        return 0
+    return len(
+        db.execute(
+            *rows.next_positions_query(
+                Scope.for_partition(partition.bounds, sweep.cutoff_at).starting_after(partition.cursor), limit=limit
+            )
+        ).all()
+    )
+
+
+def _read_boundaries(
+    db: Connection, rows: Rows, policy: RetentionPolicy, sweep: Any, partition: Any
+) -> tuple[Scope, int]:
+    """Return the partition's scope as authorised when the sweep began, and the cutoff under the current policy."""
+    # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
+    as_of = min(sweep.due_at, sweep.own_time)
+    cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
+    admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
+    if policy.periods is not None:
+        tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
+        cutoff_at = min(tenant_cutoff_at, admitted_scope.cutoff_at)
+    return admitted_scope, cutoff_at
+
+
+def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
+    """Return the position of the next removable row, without removing it."""
+    position = db.execute(*rows.next_positions_query(scope, limit=1)).first()
+    return RemovedRows(0, None, 0, "") if position is None else RemovedRows(1, list(position), 0, "")
+
+
+def _track_rejections(rejections: RejectedRows, removal: RemovedRows, skip: str | None) -> RejectedRows:
+    """Count a row that was skipped for the cause ``skip``. A deletion ends a run of consecutive rejections."""
+    if skip is None:
+        return replace(rejections, consecutive=0) if removal.deleted else rejections
+    return rejections.with_rejection(skip) if removal.chosen else rejections
+
+
+def _count_remaining(
+    db: Connection, rows: Rows, scope: Scope, partition: Any, removal: RemovedRows
+) -> ExpiredRowCounts:
+    """Count the expired rows after a pass, from the beginning: rows before the cursor may have been freed since."""
+    if partition.cursor is None and removal.due is not None and removal.deleted == removal.chosen:
+        return ExpiredRowCounts(0, removal.due - removal.deleted, {})  # this batch began there and has counted them
+    if rows.graph.owner_links and not db.scalar(*rows.any_expired_query(scope)):
+        return ExpiredRowCounts(0, 0, {})  # planning the count would take longer than this query
+    return rows.count(db, scope)
+
+
+def _count_narrowed(db: Connection, rows: Rows, admitted: Scope, scope: Scope, remaining: ExpiredRowCounts) -> int:
+    """Count the rows that are kept because the retention period was lengthened during the sweep."""
+    return 0 if admitted == scope else db.execute(*rows.remaining_counts_query(admitted)).one()[0] - remaining.due
+
+
+def _plan_next_pass(
+    rejections: RejectedRows, policy: RetentionPolicy, remaining: ExpiredRowCounts, deleted: int
+) -> tuple[RejectedRows, str | None]:
+    """Return the rejections with which the next pass begins, and the partition's problem if it cannot continue.
+
+    After rejections, another pass is worthwhile if this one deleted rows, and more rows are deletable (``free``) than
+    were rejected. For example, deleting the leaves of a tree makes their parents deletable.
+    """
+    if not rejections.count:
+        return rejections, None
+    if not rejections.exhausted and remaining.free > rejections.count and deleted > rejections.deleted_before:
+        return RejectedRows(deleted_before=deleted), None
+    return RejectedRows(), rejections.describe(policy)  # a replay tries every row again
+
+
+def _lock_holds(db: Connection, rows: Rows, partition: Any) -> int | None:
+    """Lock the tenant's legal holds against changes during this batch, and return the counter of changes to them.
+
+    Waits for uncommitted holds first. Returns None if the policy has no hold table. Raises :class:`ConfigError` if a
+    table lacks its guard triggers.
+    """
+    share_guard(db, partition.sweep, partition.tenant)
+    versions = [hold_version(db, guard, partition.tenant) for guard in rows.graph.guards]
+    return None if rows.policy.holds is None else versions[0]
+
+
+def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
+    """Return a partition's bounds without its first and last positions, whose keys may be personal data."""
+    return {**bounds, "after": None, "upto": None}
+
+
+def _with_blocked_counts(bounds: dict[str, Any], remaining: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
+    """Record how many expired rows must stay because of related rows.
+
+    Returns the partition's JSON column ``bounds`` with those counts, and a description for the report or None.
+    """
+    if not remaining.blocked and "blocked" not in bounds:
+        return bounds, None
+    problem = ", ".join(f"{count:,} blocked by {table}" for table, count in remaining.blocked_by.items())
+    return {**bounds, "blocked": remaining.blocked, "blocked_by": remaining.blocked_by}, problem or None
+
+
+def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details: dict[str, Any]) -> dict[str, Any]:
+    """Write the batch's receipt, and return the resulting changes to the partition."""
+    number = partition.batches + 1
+    details |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
+    receipt = {"sweep": partition.sweep, "partition": partition.number, "number": number, **details}
+    digest = chain_digest(partition.digest, receipt)
+    db.execute(_INSERT_RECEIPT, {**receipt, "digest": digest})
+    totals = {"deleted": partition.deleted + removed.deleted, "children": partition.children + removed.children}
+    return {"batches": number, "digest": digest, **totals}
+
+
+def _lock_partition(db: Connection, delivery: str, fence: int) -> Any:
+    """Lock and return a delivery's sweep partition. Raises :class:`LeaseLost` if a later attempt has taken it over.
+
+    ``fence`` is this attempt's fencing token, which is higher for each later attempt.
+    """
+    partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
+    if partition is None:
+        raise NoPartition
+    if partition.fence > fence:
+        raise LeaseLost(f"a later attempt of {delivery} has begun", hint="nothing was deleted")
+    return partition
+
+
+def _end_partition(
+    db: Connection, partition: Any, now: int, result: PartitionResult, versions: dict[str, Any]
+) -> BatchResult:
+    """Record the final result of a sweep partition, and return a batch result that deleted nothing."""
+    changes = {"result": result, "began_at": partition.began_at or now, "ended_at": now, "cursor": None, **versions}
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, **changes})
+    return BatchResult(0, result)
+
+
+def _postpone_partition(db: Connection, partition: Any, now: int, versions: dict[str, Any]) -> BatchResult:
+    """Postpone a partition because this worker's policy differs from the one that the sweep began with.
+
+    During a rolling deployment, another worker may have a matching policy. If none appears for hours, end the
+    partition. The next sweep covers its rows.
+    """
+    differs_since = partition.differs_at or now
+    wait_us = handover_delay_us(differs_since, now)
+    if wait_us is None:
+        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": POLICY_MISMATCH})
+    return BatchResult(0, None, wait_us=wait_us)
+
+
+def record_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
+    """Record an unfinished partition's problem for the sweep report.
+
+    ``failing`` means that every attempt will fail until an operator fixes the problem, such as a renamed column.
+    """
+    partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
+    if partition is not None and partition.result is None:
+        bounds = {name: value for name, value in partition.bounds.items() if name != "failing"}
+        bounds |= {"failing": True} if failing else {}
+        db.execute(_UPDATE_PARTITION, {"mine": delivery, "problem": problem, "bounds": bounds})
+
+
+def handover_delay_us(since: int, now: int) -> int | None:
+    """Return the microseconds to postpone a delivery so that another worker can run it.
+
+    The delay grows with the time after ``since``, when the delivery was first postponed. Returns None once the total
+    allowed wait, ``LEFT_US``, has passed.
+    """
+    remaining_us = since + LEFT_US - now
+    return max(MINUTE, min(now - since, remaining_us)) if remaining_us > 0 else None
+
+
+def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult | None:
+    """Choose a finished partition's result: done if it deleted rows, or else the reason that it kept expired rows.
+
+    ``narrowed`` counts the rows that were kept because the retention period was lengthened during the sweep. Returns
+    None if no row had expired.
+    """
+    if deleted:
+        return PartitionResult.DONE
+    if remaining.blocked:
+        return PartitionResult.BLOCKED
+    return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else None
+
+
+def _empty_result(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope) -> PartitionResult:
+    """Choose the result of a partition in which no row had expired."""
+    is_gone = policy.tenants is not None and not db.scalar(*rows.tenant_exists_query(scope))
+    return PartitionResult.GONE if is_gone else PartitionResult.EMPTY
+
+
+def chain_digest(before: str, receipt: dict[str, Any]) -> str:
+    """Return the digest of a receipt, chained to the digest of the previous one."""
+    return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()
+
+
+__getattr__ = lazy_names(
+    __name__, "redrive.cleanup.deletion.removal", "NotDone", "first_statement", "hmac_keys", "keyed_digest"
+)
+
+
+create_dicts(globals())

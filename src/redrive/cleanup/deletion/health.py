@@ -1,0 +1,26 @@
+"""Database health checks that postpone a sweep."""
+
+from __future__ import annotations
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.database.columns import quote_table
+from redrive.cleanup.database.tables import statement
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.ledger.times import format_span
+
+
+def find_health_problem(db: Connection, policy: RetentionPolicy) -> str | None:
+    """Describe the first failing check of the policy's ``health`` option, or return None if all pass."""
+    health = policy.health
+    if health.query is not None and db.scalar(sa.text(health.query)):
+        return "the policy's health query returned true"
+    if db.dialect.name != "postgresql" or not (health.replica_lag_us or health.wal_backlog or health.vacuum):
+        return None
+    lag_us, backlog, vacuuming = db.execute(statement("health"), {"table": quote_table(policy.table)}).one()
+    if health.replica_lag_us is not None and lag_us > health.replica_lag_us:
+        return f"a standby is {format_span(lag_us)} behind"
+    if health.wal_backlog is not None and backlog > health.wal_backlog:
+        return f"a replication slot retains {backlog:,} bytes of write-ahead log"
+    return f"{policy.table} is being vacuumed" if health.vacuum and vacuuming else None

@@ -1,0 +1,184 @@
+"""The part of a batch that applies the policy's action to its rows and their descendants."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archives.archive import Archiver
+from redrive.cleanup.catalog.graph import Node
+from redrive.cleanup.catalog.references import read_cascades
+from redrive.cleanup.database.archive_tables import are_installed, tables_for
+from redrive.cleanup.database.tables import preserve_locks
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import Key, Place, Scope
+from redrive.cleanup.selection.rows import Asked, Rows, acquire_locks, key_text, row_key
+from redrive.errors import ConfigError
+
+
+class NotDone(Exception):
+    """The policy's function did not remove all the rows that it was given."""
+
+
+class RemovedRows(NamedTuple):
+    """The rows removed by one batch."""
+
+    chosen: int
+    """The number of candidate rows."""
+    last: Place | None
+    """The position of the last candidate."""
+    deleted: int
+    ids: str
+    """The HMAC of the removed keys."""
+    children: int = 0
+    """The number of descendant rows deleted."""
+    due: int | None = None
+    """The number of expired rows before the batch, including held ones, if known."""
+
+
+def first_statement(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str = ""
+) -> Asked:
+    """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
+    if not rows.graph.single_statement:
+        return rows.lock_next_query(scope, limit=size)
+    if not _is_one_statement(rows):
+        return rows.next_positions_query(scope, limit=size)
+    inner, outer = hmac_keys(secret)
+    return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
+
+
+def _is_one_statement(rows: Rows) -> bool:
+    """Return whether the first statement deletes the rows. An archive must first copy the references that it resets."""
+    return rows.graph.single_statement and not (tables_for(rows.policy) and rows.graph.nullified)
+
+
+def remove(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str = ""
+) -> RemovedRows:
+    """Apply the policy's action to the next removable rows.
+
+    With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
+    Raises :class:`ConfigError` if the deletion may have cascaded along a foreign key that is newer than ``rows``.
+    """
+    if tables_for(policy) and not sweep:
+        raise ValueError("a policy with archive or after_delete needs the sweep's ID")
+    removed = _remove(db, rows, policy, scope, size, secret, sweep)
+    if removed.chosen and rows.graph.deleted_tables:  # the deletion's locks keep further keys from being added
+        for table, _ in read_cascades(db, rows.graph.deleted_tables) - rows.graph.cascades:
+            rows.outdated = True
+            problem = f"{table} has a new foreign key, so the batch was rolled back"
+            raise ConfigError(problem, param="cleanup", hint="the next attempt reads the schema again")
+    if removed.chosen and rows.graph.assumes_no_archive and are_installed(db):
+        rows.outdated = True
+        problem = "an archive has been installed, so the batch was rolled back"
+        raise ConfigError(problem, param="cleanup", hint="the next attempt reads the schema again")
+    return removed
+
+
+def _remove(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
+) -> RemovedRows:
+    """Select and lock the next expired rows, recheck that they are removable, and apply the policy's action."""
+    query = first_statement(db, rows, policy, scope, size, secret)
+    archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
+    if _is_one_statement(rows):
+        return _remove_in_one_statement(db, query, scope, archiver)
+    positions = db.execute(*query).all()
+    if not positions:
+        return RemovedRows(0, None, 0, "")
+    keys, child_count = [row_key(position[1:]) for position in positions], 0
+    if rows.graph.is_postgres and not rows.graph.single_statement:
+        for lock in rows.locks:
+            acquire_locks(db, lock, rows.parameters(scope, keys))
+        keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
+    if policy.function is not None and keys:
+        with preserve_locks(db):
+            policy.function(db, keys)
+        if db.execute(*rows.expired_keys_query(scope, keys=keys)).first() is not None:
+            raise NotDone
+    elif keys:
+        keys, child_count = _remove_with_children(db, rows, scope, keys, archiver)
+        if archiver is not None:
+            archiver.finish(len(keys))
+        if not policy.deletes and keys:
+            reverted_keys = set(
+                _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
+            )  # by one of the application's triggers
+            keys = [key for key in keys if key not in reverted_keys]
+    return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), child_count)
+
+
+def _remove_in_one_statement(db: Connection, query: Asked, scope: Scope, archiver: Archiver | None) -> RemovedRows:
+    result = db.execute(*(query if archiver is None else archiver.with_copy(query, scope)))
+    selected_count, last_position, count, keys_digest, expired_count = result.one()
+    if archiver is not None:
+        archiver.finish(count)
+    return RemovedRows(selected_count, last_position, count, keys_digest or "", due=expired_count)
+
+
+def _remove_with_children(
+    db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None
+) -> tuple[list[Key], int]:
+    """Remove locked rows with their descendants. Returns the removed keys and the number of descendants.
+
+    If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
+    """
+    if not (rows.child_deletions or rows.graph.root.set_null or (archiver and rows.graph.nullified)):
+        return _remove_roots(db, rows, scope, keys, archiver), 0
+    while keys:
+        with db.begin_nested() as savepoint:
+            parameters = rows.parameters(scope, keys)
+            deletions = zip(rows.graph.deletion_order, rows.child_deletions, strict=True)
+            child_count = sum(
+                _delete_rows(db, rows, node, deletion, parameters, archiver) for node, deletion in deletions
+            )
+            removed_keys = _remove_roots(db, rows, scope, keys, archiver)
+            if len(removed_keys) >= len(keys):
+                return removed_keys, child_count
+            savepoint.rollback()
+        keys = removed_keys
+    return [], 0
+
+
+def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
+    """Apply the policy's action to ``keys`` in the swept table, archiving if needed. Return the affected keys."""
+    action, parameters = rows.remove(scope, keys=keys)
+    if archiver is None:
+        rows.clear_references(db, rows.graph.root, parameters)
+        return _fetch_keys(db, (action, parameters))
+    return archiver.delete(rows.graph.root, action, parameters)
+
+
+def _delete_rows(
+    db: Connection, rows: Rows, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
+) -> int:
+    if archiver is not None and archiver.copies(node):
+        return len(archiver.delete(node, deletion, parameters))
+    rows.clear_references(db, node, parameters)
+    if db.dialect.name == "postgresql":
+        return db.execute(deletion, parameters).rowcount
+    # SQLite's row count omits the rows that a cascade within the table reaches first.
+    count_query = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
+    row_count: int = db.execute(count_query, parameters).scalar_one()
+    db.execute(deletion, parameters)
+    return row_count
+
+
+def _fetch_keys(db: Connection, query: Asked) -> list[Key]:
+    return [row_key(row) for row in db.execute(*query).all()]
+
+
+def keyed_digest(secret: str, keys: Sequence[Key]) -> str:
+    """Return the HMAC-SHA-256 of the removed keys. A plain hash would reveal keys that can be guessed."""
+    return hmac.digest(secret.encode(), ",".join(sorted(map(key_text, keys))).encode(), "sha256").hex()
+
+
+def hmac_keys(secret: str) -> tuple[bytes, bytes]:
+    """Return the inner and outer padded keys of RFC 2104, because PostgreSQL has SHA-256 but no built-in HMAC."""
+    block = secret.encode().ljust(64, b"\0")
+    return bytes(byte ^ 0x36 for byte in block), bytes(byte ^ 0x5C for byte in block)

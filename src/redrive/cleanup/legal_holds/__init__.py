@@ -1,0 +1,1 @@
+"""Turn legal holds into SQL conditions, and keep them in force through edits and migrations."""

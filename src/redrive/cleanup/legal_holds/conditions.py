@@ -1,0 +1,299 @@
+"""Translate a graph into SQL conditions on a row of the swept table.
+
+Paths are written as joins rather than nested subqueries, because SQLite limits the depth of a statement. Parameter
+names begin with a digit so that SQLAlchemy never mistakes one for a column's new value in an UPDATE.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, FromClause, and_, func, or_
+
+from redrive.cleanup.catalog.archived_references import blocking_links, has_archived_referrer
+from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
+from redrive.cleanup.catalog.joins import Test, among, column_pairs, join_condition, with_planner_fence
+from redrive.cleanup.catalog.owner_walk import WalkOrigin, any_held_owner
+from redrive.cleanup.catalog.periods import period_cutoff
+from redrive.cleanup.database.columns import (
+    TEXT,
+    any_row,
+    columns_equal,
+    condition,
+    evaluate_on_row,
+    filtered_alias,
+    parameter,
+    without_length,
+)
+from redrive.cleanup.database.identifiers import normalized_id_sql
+from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_before, is_not_true
+from redrive.cleanup.legal_holds import holds
+from redrive.cleanup.policies.policy import Holds, RowHold, Tenants, last_name
+from redrive.process.shared_objects import create_dicts
+
+__all__ = ["AS_OF", "Conditions", "Test", "among"]
+
+AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
+"""The instant from which retention periods are counted back."""
+
+
+class Conditions:
+    """SQL conditions that keep an expired row from being deleted, such as legal holds. They never evaluate to NULL."""
+
+    def __init__(self, graph: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
+        """Build the SQL conditions under which a legal hold or a related row prevents a swept row's deletion."""
+        self._graph = graph
+        self.table = graph.table(graph.root.table)
+        self.tenant: ColumnElement[Any] = sa.cast(sa.null(), TEXT) if graph.is_postgres else sa.null()
+        """The batch's tenant: a parameter, or on PostgreSQL the expression ``tenant_text``."""
+        if tenant_text is not None:
+            self.tenant = sa.cast(tenant_text, without_length(self.tenant_column().type))
+        elif graph.tenant is not None:
+            self.tenant = parameter(self.tenant_column(), "1tenant")
+        self._direct_sources: list[tuple[Node | Owner, Protection, Test]] = []
+        self.held: list[Test] = []
+        self.blocked: list[tuple[str, Test]] = []
+        """The other tests, each with the table that blocks the row."""
+        for node in graph.affected_nodes:
+            self._add_node_tests(node)
+        if origins := [self._origin(node) for node in graph.affected_nodes if node.owners]:
+            self.held.append(any_held_owner(graph, origins, self.is_held))
+        self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
+        """True if the row is neither held nor blocked."""
+        if graph.is_postgres and (origins or graph.has_small_hold_tables):
+            # Keep PostgreSQL from turning the tests into joins. It can then hash a small hold table, and cannot choose
+            # table scans whose cost it considers negligible beside a walk to the owners.
+            self.free = self.free.is_(sa.true())
+
+    @cached_property
+    def by_source(self) -> list[tuple[Node | Owner, Protection, Test]]:
+        """The tests of each hold source, on the row itself, a row that its deletion affects, or an owner of either."""
+        owners: dict[tuple[str, Protection], dict[Node, list[Owner]]] = {}
+        for node in self._graph.affected_nodes:
+            for owner in node.owners:
+                for protection in owner.protections:
+                    owners_by_node = owners.setdefault((owner.table, protection), {})
+                    owners_by_node.setdefault(node, []).append(Owner(owner.path, (protection,)))
+        sources = list(self._direct_sources)
+        for (_, protection), owners_by_node in owners.items():
+            origins = [self._origin(node)._replace(owners=paths) for node, paths in owners_by_node.items()]
+            sources.append((origins[0].owners[0], protection, any_held_owner(self._graph, origins, self.is_held)))
+        return sources
+
+    def _origin(self, node: Node) -> WalkOrigin:
+        """Return the rows of ``node`` that belong to the current swept row, as the start of a walk to their owners."""
+        (root, *descendants), joins = self._descend(self.table, node.path)
+        query = sa.select().select_from(*descendants).where(*joins).correlate(root)
+        return WalkOrigin([root, *descendants][-1], query, node.owners)
+
+    def _add_node_tests(self, node: Node) -> None:
+        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
+        table = self._graph.table(node.table) if node.path else self.table
+        # The same table, or its namesake in another schema, would hide the swept table from subqueries.
+        hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
+        row = table.alias() if hides_root else table
+        for protection in node.protections:
+            tests = self._held(node, protection, row)
+            if node.path:
+                tests = [self._any_descendant(node, row, or_(*tests))]
+            self.held += tests
+            self._direct_sources.append((node, protection, or_(*tests)))
+        if node.retentions:
+            self.blocked.append((node.table, self._any_descendant(node, row, self._is_retained(node, row))))
+        for reference in node.references:
+            test = self._any_descendant(node, row, self._is_referenced(reference, row))
+            if reference.is_hold:
+                self.held.append(test)
+            else:
+                self.blocked.append((reference.link.table, test))
+        for link in blocking_links(self._graph, node):
+            if archive := self._graph.archives.get(link.table):
+                test = has_archived_referrer(self._graph, archive, link, row)
+                self.blocked.append((f"archived {link.table}", self._any_descendant(node, row, test)))
+
+    def archived_row_tests(self, node: Node, row: FromClause, unknown_columns: set[str]) -> Iterator[Test]:
+        """Yield the SQL conditions under which an archived row of ``node`` is held, directly or through a live owner.
+
+        If holds identify rows by one of the ``unknown_columns``, each open hold of the tenant protects the row.
+        """
+        sources: list[tuple[Protection, Test]] = [(protection, sa.true()) for protection in node.protections]
+        for protection, link in node.parent_key_protections():
+            is_set = (row.c[name].is_not(None) for name in protection.names if name not in unknown_columns)
+            sources.append((protection, and_(evaluate_on_row(link.where, row), *is_set)))
+        for protection, applies in sources:
+            source = protection.holds
+            if isinstance(source, Holds) and unknown_columns.intersection(protection.names):
+                source = replace(source, object=None)
+            # The sweep has already compared the row's tenant with the batch's.
+            for test in self._held(node, replace(protection, holds=source, same_tenant=None), row):
+                yield and_(applies, test)
+        if node.owners:
+            yield any_held_owner(self._graph, [WalkOrigin(row, sa.select().correlate(row), node.owners)], self.is_held)
+
+    def _held(self, node: Node | Owner, protection: Protection, row: FromClause) -> list[Test]:
+        """Return the SQL conditions under which one legal hold source protects a row. Any one is sufficient."""
+        if protection.same_tenant is None:
+            return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
+        # The row also counts as held if its tenant, in the column ``same_tenant``, differs from the batch's.
+        row_tenant = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
+        tenant = normalized_id_sql(self.tenant)
+        return [*holds.held(self._graph, node, protection, row, tenant), row_tenant.is_distinct_from(tenant)]
+
+    def is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
+        """Build the SQL condition that a legal hold from ``protection``, a hold table or flag, applies to ``row``.
+
+        ``row`` is in the table of ``owner``, whose legal holds also protect the rows that it owns.
+        """
+        return or_(*self._held(owner, protection, row))
+
+    def _is_retained(self, node: Node, row: FromClause) -> Test:
+        """Build the SQL condition that a child row must be kept under its own table's retention policies.
+
+        It is true if no such policy selects the row, or if the row has not expired under one that does. A row without a
+        valid age never expires. A child in its parent's own table needs no other policy to select it.
+        """
+        is_selected = or_(*(evaluate_on_row(retention.policy.where, row) for retention in node.retentions))
+        tests = [] if node.is_in_parent_table else [is_not_true(is_selected)]
+        for retention in node.retentions:
+            policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
+            cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
+            expired = and_(is_at_or_after(age, policy.unit, EARLIEST), is_before(age, policy.unit, cutoff))
+            tests.append(and_(func.coalesce(evaluate_on_row(policy.where, row), sa.false()), is_not_true(expired)))
+        return or_(*tests)
+
+    def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
+        """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
+        table = self._graph.table(reference.link.table)
+        # ``reference.unless`` lists the tables whose rows are deleted in time, and so do not block the deletion.
+        child_filters = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
+        labels = {
+            node: condition(where).label(f"{number}matches")
+            for number, (node, where) in enumerate(child_filters.items())
+        }
+        referrer = sa.select(table, *labels.values()).subquery() if labels else table.alias()
+        survival_tests = []
+        for node in reference.unless:
+            matches = referrer.c[labels[node].name] if node in labels else sa.true()
+            survival_tests.append(is_not_true(and_(matches, self._descends_from_root(node, referrer))))
+        return any_row(referrer, join_condition(reference.link, referrer, row), *survival_tests)
+
+    def not_held_conditions(self, node: Node, row: FromClause) -> Iterator[Test]:
+        """Yield the tests that a row is not held by its own columns."""
+        for protection in node.protections:
+            if isinstance(protection.holds, RowHold):
+                yield ~holds.has_hold_flag(protection.holds, row, protection.unit)
+
+    # Paths from the root to a node
+
+    def _descend(self, top: FromClause, links: Sequence[TableLink]) -> tuple[list[FromClause], list[Test]]:
+        """Follow ``links`` from table ``top`` to its descendants, and return the tables and their join conditions."""
+        tables, joins = [top], []
+        for link in links:
+            tables.append(filtered_alias(self._graph.table(link.table), condition(link.where)))
+            joins.append(join_condition(link, tables[-1], tables[-2]))
+        return tables, joins
+
+    def _exists_in_descendants(self, tables: Sequence[FromClause], *tests: Test) -> Test:
+        """Combine ``tests`` with AND, in an EXISTS over the descendant tables if any follow the swept table."""
+        if len(tables) == 1:
+            return and_(*tests)
+        return sa.exists(with_planner_fence(sa.select(1).where(*tests).correlate_except(*tables[1:])))
+
+    def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
+        """Build the SQL condition that a swept row has a descendant in ``node``'s table that satisfies ``test``.
+
+        If ``node`` is the swept table itself, return ``test`` unchanged.
+        """
+        if not node.path:
+            return test
+        *upper_links, link = node.path
+        tables, joins = self._descend(self.table, upper_links)
+        return self._exists_in_descendants(
+            tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
+        )
+
+    def _descends_from_root(self, node: Node, row: FromClause) -> Test:
+        """Build the SQL condition that ``row`` is the current row of the swept table, or descends from it."""
+        if not node.path:
+            return and_(*(row.c[name] == self.table.c[name] for name in self._graph.key))
+        tables, joins = self._descend(self.table, node.path[:-1])
+        return self._exists_in_descendants(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
+
+    def descends_from(self, node: Node, row: FromClause, roots: Test) -> Test:
+        """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
+
+        The ``where`` option of ``node`` itself is not applied.
+        """
+        *upper_links, link = node.path
+        root_rows = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
+        tables, joins = self._descend(root_rows.subquery(), upper_links)
+        return among(column_pairs(link, row, tables[-1]), *joins)
+
+    # Tenants
+
+    def tenant_column(self) -> sa.ColumnClause[Any]:
+        """Return the column that stores the tenant ID, which is in the table being cleaned up or in an ancestor."""
+        path = self._graph.tenant
+        assert path is not None
+        return self._graph.table(path.links[-1].parent if path.links else self._graph.root.table).c[path.column]
+
+    def _ascend(self, row: FromClause, path: TenantPath) -> tuple[list[FromClause], list[Test]]:
+        """Return aliases of the parent tables that lead from ``row`` to its tenant, and their join conditions."""
+        tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
+        return tables, list(map(join_condition, path.links, [row, *tables], tables))
+
+    def tenant_of(self, row: FromClause, path: TenantPath | None, *, fold: bool = False) -> ColumnElement[Any]:
+        """Build the SQL expression for a row's tenant, following the foreign keys in ``path``.
+
+        Without a path, use the tenant of the current batch. ``fold`` normalises the result and converts it to lower
+        case.
+        """
+        tables, joins = ([], []) if path is None else self._ascend(row, path)
+        tenant = self.tenant if path is None else [row, *tables][-1].c[path.column]
+        if fold:  # folding repeats its argument, so it belongs inside the subquery
+            tenant = normalized_id_sql(tenant)
+        return sa.select(tenant).where(*joins).correlate_except(*tables).scalar_subquery() if tables else tenant
+
+    def owned_by(self, tenant: ColumnElement[Any]) -> Test:
+        """Test whether the root row belongs to a tenant."""
+        path = self._graph.tenant
+        if path is None or not path.links:
+            return sa.true() if path is None else self.table.c[path.column] == tenant
+        tables, joins = self._ascend(self.table, path)
+        link = path.links[0]
+        parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
+        foreign_key = sa.tuple_(*(self.table.c[name] for name in link.columns))
+        parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
+        return foreign_key.in_(with_planner_fence(parents) if joins[1:] else parents)
+
+    def cutoff(
+        self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
+    ) -> ColumnElement[int]:
+        """Build the SQL expression for the time before which a tenant's rows have expired.
+
+        It is ``default`` if the tenant has no period of its own, and ``INVALID_CUTOFF`` if that period is invalid.
+        """
+        if periods is None or periods.keep is None:
+            return default
+        tenants = self._graph.table(periods.table).alias()
+        name, period = tenants.c[periods.column], tenants.c[periods.keep]
+        cutoff = sa.case((period.is_(None), default), else_=period_cutoff(period, periods.unit, AS_OF))
+        earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
+        # The exact comparison uses the index. The second one runs only if the first finds no row.
+        matches = (columns_equal(name, tenant), normalized_id_sql(name) == normalized_id_sql(tenant))
+        return func.coalesce(
+            *(earliest.where(tenant_match).scalar_subquery() for tenant_match in matches),
+            default,
+            type_=sa.BigInteger(),
+        )
+
+
+def _bigint(number: int) -> ColumnElement[int]:
+    return sa.literal(number, sa.BigInteger())
+
+
+create_dicts(globals())

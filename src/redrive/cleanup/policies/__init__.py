@@ -1,0 +1,1 @@
+"""Cleanup policies and their options, without I/O."""

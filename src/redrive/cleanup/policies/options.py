@@ -1,0 +1,423 @@
+"""Parse and validate cleanup policies given in code or in a configuration file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from redrive.cleanup.policies.policy import (
+    DEFAULT_BATCH_SIZE,
+    MIN_RETENTION,
+    PERIOD_UNITS,
+    UNITS,
+    AfterDelete,
+    Child,
+    Columns,
+    Health,
+    Holds,
+    RetentionPolicy,
+    RowHold,
+    Tenants,
+    Via,
+)
+from redrive.domain.gates import Rate
+from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.options import (
+    Option,
+    Reader,
+    boolean,
+    errors_at,
+    integer_in,
+    one_of,
+    optional,
+    options_of,
+    read_table,
+    string,
+)
+from redrive.domain.policy import JOBS
+from redrive.domain.units import DAY
+from redrive.domain.values import check_slug, duration_us
+from redrive.errors import InvalidInput
+
+_MAX_TIMEOUT_MS: Final = 600_000
+_NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
+_CALENDAR_PATTERN: Final = re.compile(r"([0-9]{1,3}) ?(y|mo)")
+_PERCENT_PATTERN: Final = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,6})?) ?%")
+_REQUIRED_OPTIONS: Final = {
+    "table": 'for example, table = "note"',
+    "tenant": "name the tenant column, or set tenant = false if the table has none",
+    "age": 'for example, age = "created_at" or expires = "expires_at"',
+    "keep": 'for example, keep = "180d"',
+    "holds": "set holds = false if no row is ever under a legal hold",
+}
+
+
+def parse_policies(table: Mapping[str, Any]) -> dict[str, RetentionPolicy]:
+    """Parse the ``cleanup`` table. Raises :class:`InvalidInput` that names the faulty option."""
+    policies = {}
+    for name, values in table.items():
+        path = f"cleanup.{name}"
+        if isinstance(values, RetentionPolicy):
+            policies[name] = values
+            continue
+        with errors_at(path, param="cleanup"):
+            policies[name] = _read_policy(name, values)
+    return policies
+
+
+def build(name: str, **options: Any) -> RetentionPolicy:
+    """Build one policy from its options. Raises :class:`InvalidInput`."""
+    return _read_policy(name, options)
+
+
+def _read_policy(name: str, table: object) -> RetentionPolicy:
+    options = _read_options(table, OPTIONS)
+    check_slug(name, "name", max_length=100)
+    if ":" in name:
+        raise InvalidInput(
+            f"the policy name {name} must not contain a colon",
+            param="name",
+            hint="a sweep is named after its policy and its time, as in notes:2026-08-21T02:00Z",
+        )
+    if name == OWN_RETENTION:
+        raise InvalidInput(f"{name} is reserved for the ledger's own retention", param="name")
+    if "expires" in options:
+        if "age" in options:
+            raise InvalidInput("age and expires cannot be combined", param="expires", hint="remove one of them")
+        options = {"keep": 0, **options, "age": options["expires"], "expires": True}
+    for option, hint in _REQUIRED_OPTIONS.items():
+        if option not in options:
+            raise InvalidInput(f"{option} is missing", param=option, hint=hint)
+    options |= options.pop("children", {})
+    sources = options.pop("holds")
+    first_hold_table = next((source for source in sources if isinstance(source, Holds)), None)
+    other_holds = tuple(source for source in sources if source is not first_hold_table)
+    durations = {f"{option}_us": options.pop(option, None) for option in ("keep", "archive", "history", "max_age")}
+    policy = RetentionPolicy(name, holds=first_hold_table, extra_holds=other_holds, **durations, **options)
+    _check_combination(policy)
+    return policy
+
+
+def _check_combination(policy: RetentionPolicy) -> None:
+    if policy.keep_us < MIN_RETENTION and not policy.expires:
+        raise InvalidInput("keep must be at least one hour", param="keep", hint='for example, "180d", "84mo" or "7y"')
+    for action in ("function", "soft_delete"):
+        for other_action in ("anonymise", "children", "soft_delete"):
+            if action != other_action and getattr(policy, action) and getattr(policy, other_action):
+                raise InvalidInput(
+                    f"{action} cannot be combined with {other_action}", param=action, hint="remove one of them"
+                )
+    for option, value in (
+        ("archive", policy.archive_us),
+        ("after_delete", policy.after_delete or None),
+        ("set_null", policy.set_null or None),
+    ):
+        for action in ("function", "anonymise", "soft_delete"):
+            if value is not None and getattr(policy, action):
+                hint = f"{option} applies only to rows that redrive deletes; remove one of the two options"
+                raise InvalidInput(f"{option} cannot be combined with {action}", param=option, hint=hint)
+    if policy.archive_us is not None and policy.archive_us < MIN_RETENTION:
+        raise InvalidInput("archive must be at least one hour", param="archive", hint='for example, archive = "30d"')
+    if policy.history_us is not None and policy.history_us < DAY:
+        raise InvalidInput("history must be at least one day", param="history", hint='for example, history = "1y"')
+    if policy.tenant is None:
+        sources = (*policy.all_holds, *_child_holds(policy.children))
+        if policy.tenants is not None or any(isinstance(source, Holds) and source.tenant for source in sources):
+            raise InvalidInput(
+                "tenant = false cannot be combined with tenants or holds.tenant",
+                param="tenant",
+                hint='remove that option, or use a foreign key: tenant = { via = "project_id", column = "org_id" }',
+            )
+
+
+def _child_holds(children: Iterable[Child]) -> Iterator[Holds | RowHold]:
+    for child in children:
+        yield from child.holds
+        yield from _child_holds(child.children)
+
+
+def _read_options(table: object, readers: Mapping[str, Reader], path: str = "") -> dict[str, Any]:
+    return read_table(table, readers, path, param="cleanup")
+
+
+def _read_holds(raw: object, option: str) -> tuple[Holds | RowHold, ...]:
+    if raw is False:
+        return ()
+    return tuple(_read_hold(entry, option) for entry in (raw if isinstance(raw, list | tuple) and raw else [raw]))
+
+
+def _read_hold(raw: object, option: str) -> Holds | RowHold:
+    if isinstance(raw, Mapping) and "table" in raw:
+        readers: dict[str, Reader] = dict.fromkeys(("table", "tenant", "released", "active"), _read_identifier)
+        holds = Holds(
+            **_read_options(
+                raw, readers | {"object": _read_columns, "names": _read_columns, "where": _read_condition}, option
+            )
+        )
+        if holds.object or (holds.tenant and not holds.names):
+            return holds
+    elif isinstance(raw, Mapping) and {"column", "where"} & set(raw):
+        return RowHold(**_read_options(raw, {"column": _read_identifier, "where": _read_condition}, option))
+    raise InvalidInput(
+        f"{option} must name a column, or a table with its object or tenant, or be false",
+        param="holds",
+        hint='for example, { column = "legal_hold" } or { table = "legal_hold", object = "note_id" }',
+    )
+
+
+def _read_children(raw: object, option: str) -> dict[str, tuple[Child, ...]]:
+    """Parse a list of children, and divide it by action into its parent's ``children`` and ``set_null``."""
+    if not isinstance(raw, list | tuple) or not all(_has_options(entry, "table", "column") for entry in raw):
+        hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
+        raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
+    readers: dict[str, Reader] = {"table": _read_identifier, "column": _read_columns, "where": _read_condition}
+    readers |= {"holds": _read_holds, "children": _read_children, "action": one_of(("delete", "set_null"))}
+    by_action: dict[str, list[Child]] = {"delete": [], "set_null": []}
+    for entry in raw:
+        options = _read_options(entry, readers, option)
+        action = options.pop("action", "delete")
+        options |= options.pop("children", {})
+        child = Child(**options)
+        if action == "set_null" and (child.holds or child.children or child.set_null):
+            message = f'the child {child.table} has action = "set_null", so it cannot have holds or children'
+            hint = f"declare its holds in a policy for {child.table}, which may have enabled = false"
+            raise InvalidInput(message, param="children", hint=hint if child.holds else "remove its children")
+        by_action[action].append(child)
+    return {"children": tuple(by_action["delete"]), "set_null": tuple(by_action["set_null"])}
+
+
+def _has_options(raw: object, *options: str) -> bool:
+    return isinstance(raw, Mapping) and set(options) <= set(raw)
+
+
+def _read_tenant(raw: Any, option: str) -> str | Via | None:
+    if not isinstance(raw, Mapping):
+        return None if raw is False else _read_identifier(raw, option)
+    if not _has_options(raw, "via", "column"):
+        hint = 'for example, tenant = { via = "project_id", column = "org_id" }'
+        raise InvalidInput("a tenant in another table needs via and column", param=option, hint=hint)
+    return Via(**_read_options(raw, {"via": _read_identifiers, "column": _read_identifier}, option))
+
+
+def _read_identifiers(raw: object, option: str) -> tuple[str, ...]:
+    return tuple(_read_identifier(name, option) for name in (raw if isinstance(raw, list | tuple) and raw else [raw]))
+
+
+def _read_columns(raw: object, option: str) -> Columns:
+    names = _read_identifiers(raw, option)
+    if len(set(names)) < len(names):
+        raise InvalidInput(f"{option} lists a column twice", param=option)
+    return names[0] if len(names) == 1 else names
+
+
+def _read_condition(raw: object, option: str) -> str:
+    if not isinstance(raw, str) or not raw.strip() or "\0" in raw:
+        raise InvalidInput(f"{option} must be an SQL condition", param=option, hint="for example, status = 'closed'")
+    return raw.strip()
+
+
+def _read_age(raw: object, option: str) -> str:
+    """Validate a column name, or an SQL expression, which is recognised by its parentheses."""
+    if isinstance(raw, str) and (_NAME_PATTERN.fullmatch(raw) or ("(" in raw and "\0" not in raw)):
+        return raw.strip()
+    hint = 'for example, "created_at", "coalesce(started_at, created_at)" or "(created_at + lifetime)"'
+    raise InvalidInput(f"{option} is not a valid name or an SQL expression with parentheses", param=option, hint=hint)
+
+
+def _read_share(raw: object, option: str) -> float:
+    if isinstance(raw, str) and (percent := _PERCENT_PATTERN.fullmatch(raw)):
+        raw = float(percent[1]) / 100
+    if isinstance(raw, bool) or not isinstance(raw, int | float) or not 0 < raw <= 1:
+        raise InvalidInput(f"{option} must be above 0 and at most 1", param=option, hint='for example, 0.2 or "20%"')
+    return float(raw)
+
+
+def _read_anonymise(raw: object, option: str) -> tuple[tuple[str, str | int | None], ...]:
+    """Parse a list of columns to set to NULL, or a table of columns and their new values."""
+    if isinstance(raw, list | tuple) and all(isinstance(column, str) for column in raw):
+        raw = dict.fromkeys(raw)
+    if not isinstance(raw, Mapping) or not all(value is None or isinstance(value, str | int) for value in raw.values()):
+        hint = 'for example, anonymise = ["name", "mail"], or anonymise = { name = "deleted" }'
+        raise InvalidInput(
+            "anonymise must be a list of columns, or a table with their values", param="anonymise", hint=hint
+        )
+    return tuple((_read_identifier(column, "anonymise"), value) for column, value in raw.items())
+
+
+def _read_function(raw: object, option: str) -> object:
+    if not callable(raw):
+        raise InvalidInput(f"{option} must be a Python function: define the policy in code", param=option)
+    return raw
+
+
+def _read_tenants(raw: Any, option: str) -> Tenants:
+    if not _has_options(raw, "table", "column"):
+        hint = 'for example, tenants = { table = "agency", column = "id" }'
+        raise InvalidInput("tenants must name a table and a column", param=option, hint=hint)
+    if ("keep" in raw) != ("unit" in raw):
+        hint = 'for example, keep = "retention_days", unit = "d"'
+        raise InvalidInput("tenants.keep and tenants.unit must be given together", param=option, hint=hint)
+    readers: dict[str, Reader] = dict.fromkeys(("table", "column", "keep"), _read_identifier)
+    return Tenants(**_read_options(raw, readers | {"unit": one_of(PERIOD_UNITS)}, option))
+
+
+def _read_after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
+    jobs = raw if isinstance(raw, list | tuple) else [raw]
+    hint = 'for example, after_delete = { handler = "remove-files", columns = ["path"] }'
+    if not all(_has_options(job, "handler") for job in jobs):
+        raise InvalidInput("after_delete must name a handler", param=option, hint=hint)
+    if any(_has_options(job, "table") and not _has_options(job, "columns") for job in jobs):
+        raise InvalidInput("after_delete needs columns if it names a table", param=option, hint=hint)
+    readers: dict[str, Reader] = {"handler": check_slug, "columns": _read_identifiers, "table": _read_identifier}
+    return tuple(AfterDelete(**_read_options(job, readers, option)) for job in jobs)
+
+
+def _read_rate(raw: object, option: str) -> Rate:
+    if not isinstance(raw, str | Rate):
+        raise InvalidInput("rate must be text with a unit", param=option, hint='for example, rate = "500/s"')
+    return Rate.parse(raw) if isinstance(raw, str) else raw
+
+
+def _read_health(raw: object, option: str) -> Health:
+    readers = {"replica_lag": optional(duration_us), "wal_backlog": optional(integer_in(1, 2**62))}
+    values = _read_options(
+        raw, readers | {"vacuum": boolean, "query": errors_at(param=option)(optional(string))}, option
+    )
+    return Health(
+        values.get("replica_lag"), values.get("wal_backlog"), values.get("vacuum", False), values.get("query")
+    )
+
+
+def _read_keep_us(raw: timedelta | float | str, option: str) -> int:
+    """Parse a retention period into microseconds. Twelve months count as one year."""
+    calendar_match = _CALENDAR_PATTERN.fullmatch(raw) if isinstance(raw, str) else None
+    if calendar_match is None:
+        return duration_us(raw, option)
+    years, months = divmod(int(calendar_match[1]), 12 if calendar_match[2] == "mo" else 1)
+    return years * PERIOD_UNITS["y"] + months * PERIOD_UNITS["mo"]
+
+
+def _read_timeout_ms(raw: timedelta | float | str, option: str) -> int:
+    """Parse a timeout into milliseconds."""
+    timeout_ms = duration_us(raw, option) // 1000
+    if not 1 <= timeout_ms <= _MAX_TIMEOUT_MS:
+        raise InvalidInput(
+            f"{option} must be from 1 ms to 10 minutes", param=option, hint=f'for example, {option} = "500ms"'
+        )
+    return timeout_ms
+
+
+def _qualified_names_reader(max_parts: int) -> Reader:
+    """Return a reader for one name or a list of names, each with up to ``max_parts`` parts separated by dots."""
+
+    def read(raw: object, option: str) -> tuple[str, ...]:
+        names = raw if isinstance(raw, list | tuple) else [raw]
+        return tuple(_read_identifier(name, option, max_parts) for name in names)
+
+    return read
+
+
+def _read_identifier(value: object, option: str, max_parts: int = 1) -> str:
+    """Validate a column name, or a table name with an optional schema."""
+    parts = value.split(".") if isinstance(value, str) else []
+    part_limit = 2 if option.endswith("table") else max_parts
+    if not 1 <= len(parts) <= part_limit or not all(map(_NAME_PATTERN.fullmatch, parts)):
+        raise InvalidInput(
+            f"{option} is not a valid name",
+            param=option,
+            hint="use up to 63 ASCII letters, digits and underscores, not starting with a digit",
+        )
+    return str(value)
+
+
+def _read_database(raw: object, option: str) -> str:
+    if not isinstance(raw, str):
+        raise InvalidInput("database must be text", param="database", hint="use a URL or env:NAME")
+    return raw
+
+
+OPTIONS: Final = options_of(
+    RetentionPolicy,
+    table=Option(_read_identifier, "The table, optionally with its schema.", default_text="required"),
+    tenant=Option(
+        _read_tenant,
+        "The tenant column, [a foreign-key path](../sweeps/running.md#tenants), or ``false``.",
+        default_text="required",
+    ),
+    age=Option(_read_age, "A timestamp column or SQL expression.", default_text="required, or ``expires``"),
+    keep=Option(
+        _read_keep_us,
+        "The retention period, such as ``90d``, ``84mo`` or ``7y``.",
+        default_text="required with ``age``",
+    ),
+    holds=Option(
+        _read_holds,
+        "One [hold source](../sweeps/holds.md), a list of them, or ``false``.",
+        default_text="required",
+    ),
+    key=Option(_read_columns, "A unique key: one column or a list."),
+    unit=Option(one_of(UNITS), "``s``, ``ms`` or ``us``, if timestamps are numbers counted from 1970."),
+    expires=Option(
+        _read_age,
+        "An expiry column or SQL expression, in place of ``age``. ``keep`` is then an optional grace period.",
+        default_text="unset",
+    ),
+    where=Option(_read_condition, "An SQL condition on the table's columns, such as ``status = 'closed'``."),
+    soft_delete=Option(_read_identifier, "A time or flag column to set instead of deleting the row."),
+    max_share=Option(
+        _read_share, 'Largest share of a table that a sweep may delete without confirmation, such as ``"20%"``.'
+    ),
+    children=Option(
+        _read_children,
+        "[Tables](../sweeps/running.md#children-and-foreign-keys) whose referring rows are deleted or set to NULL.",
+    ),
+    anonymise=Option(_read_anonymise, "Columns to overwrite instead of deleting the row."),
+    function=Option(
+        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that removes the rows."
+    ),
+    database=Option(_read_database, "A database URL or ``env:NAME``.", default_text="the ledger's database"),
+    enabled=Option(boolean, "``false`` disables the policy, including sweeps in progress."),
+    batch=Option(integer_in(1, DEFAULT_BATCH_SIZE), "Maximum rows per transaction."),
+    partition=Option(integer_in(1, 10_000_000), "Maximum rows per delivery."),
+    divide=Option(
+        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that partitions a sweep."
+    ),
+    tenants=Option(
+        _read_tenants,
+        "Your [tenants table](../sweeps/running.md#tenants), optionally with a retention period per tenant.",
+    ),
+    health=Option(
+        _read_health,
+        "[Conditions that pause a sweep](../sweeps/running.md#control-a-running-sweep).",
+        default_text="unset",
+    ),
+    lock_timeout=Option(_read_timeout_ms, "How long a batch waits for a lock on PostgreSQL.", unit="ms"),
+    statement_timeout=Option(_read_timeout_ms, "Time limit for each statement of a batch on PostgreSQL.", unit="ms"),
+    archive=Option(_read_keep_us, "How long deleted rows [can be restored](../sweeps/archives.md)."),
+    history=Option(
+        _read_keep_us,
+        "How long a finished sweep's [report and receipts](../sweeps/running.md#delete-old-reports) are kept.",
+        default_text="forever",
+    ),
+    after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweeps/archives.md) for each deleted row."),
+    max_attempts=Option(
+        integer_in(1, 1000),
+        "Attempts of each partition before it becomes a dead letter, from 1 to 1,000.",
+        default_text=f"{JOBS.max_attempts}, as for jobs",
+    ),
+    max_age=Option(
+        duration_us,
+        "Time after which an unfinished partition becomes a dead letter, including time spent waiting.",
+        default_text="365 days",
+    ),
+    rate=Option(
+        _read_rate, 'Maximum rows per second across all workers, such as ``"500/s"``.', default_text="unlimited"
+    ),
+    not_owned_by=Option(_qualified_names_reader(3), "Foreign-key columns through which legal holds are not inherited."),
+    delete_unexpired=Option(
+        _qualified_names_reader(2), "Child tables whose rows are deleted before their own policies would delete them."
+    ),
+    allow_scans=Option(boolean, "``true`` lets sweeps run although a large table lacks an index."),
+)

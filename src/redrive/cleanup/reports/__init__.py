@@ -1,0 +1,1 @@
+"""Progress, results and forecasts of sweeps."""

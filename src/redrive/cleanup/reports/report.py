@@ -1,0 +1,426 @@
+"""Progress and results of sweeps, as recorded in the swept database, and verification of their receipts."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archives.archive_report import ArchiveView
+from redrive.cleanup.catalog.periods import INVALID_CUTOFF, INVALID_PERIOD, describe_invalid_periods
+from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP
+from redrive.cleanup.deletion.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chain_digest
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.selection.rows import Rows, Scope
+from redrive.errors import NotFound
+from redrive.ledger.records import Record
+from redrive.process.shared_objects import create_dicts
+
+PAGE_SIZE: Final = 1000
+_MAX_EXAMINED: Final = 20
+_STATES_WORST_FIRST: Final = (
+    "dead",
+    "running",
+    "waiting",
+    "cancelled",
+    "disabled",
+    "blocked",
+    "done",
+    "narrowed",
+    "held",
+    "empty",
+    "gone",
+)
+"""Partition states, most urgent first. A tenant has the most urgent state of its partitions."""
+Standing = Callable[[str], str]
+"""Returns the state of a delivery on the ledger."""
+_UNFINISHED: Final = (None, *RESUMABLE)
+"""Results of partitions that may have left deletable rows. None means that the partition has not ended."""
+_HAS_INVALID_PERIOD: Final = sa.cast(PARTITION.c.bounds["cutoff_at"].as_string(), sa.BigInteger()) == INVALID_CUTOFF
+
+
+@dataclass(frozen=True, slots=True)
+class SweepView(Record):
+    """The current state of a sweep."""
+
+    id: str
+    policy: str
+    policy_version: str
+    due_at: int
+    cutoff_at: int
+    """Rows older than this have expired, unless their tenant has its own period."""
+    began_at: int
+    admitted_at: int | None
+    """When its last partition was enqueued."""
+    ended_at: int | None
+    """When its last partition ended."""
+    cancelled_at: int | None
+    cancelled_by: str | None
+    cancelled_why: str | None
+    partitions: int
+    done: int
+    deleted: int
+    children: int
+    """Rows of other tables that were deleted with the swept rows."""
+    held: int
+    """Expired rows under a legal hold, in finished partitions. :class:`TenantView` also counts unfinished ones."""
+    narrowed: int
+    """Rows of finished partitions that were kept because the retention period was lengthened during the sweep."""
+    duration_us: int | None = None
+    """The time from its start to the end of its last partition."""
+    disabled: int = 0
+    """Partitions that ended early because the policy was disabled or changed."""
+    blocked: int = 0
+    """Expired rows that were kept because another row refers to them, or because a child has not expired."""
+    awaits_confirmation: bool = False
+    """Whether the sweep exceeds ``max_share``. It deletes nothing until it is confirmed."""
+    problem: str | None = None
+    """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
+    archive: ArchiveView | None = None
+    """The sweep's archived rows and when they are finally erased. None if it has no archive and no pending jobs."""
+    invalid_periods: int = 0
+    """Tenants that were not swept, because their period is not a number or is under one hour."""
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
+        has_rows_left = self.disabled or self.blocked or self.invalid_periods
+        return self.ended_at is not None and self.cancelled_at is None and not has_rows_left
+
+    @property
+    def open(self) -> int:
+        """The number of unfinished partitions."""
+        return self.partitions - self.done
+
+
+@dataclass(frozen=True, slots=True)
+class TenantView(Record):
+    """The result of a sweep for one tenant."""
+
+    tenant: str
+    state: str
+    """``done``; ``blocked`` if rows of other tables or an invalid period prevented deletions; ``empty``, ``gone``,
+    ``held``, ``narrowed``, ``disabled`` or ``cancelled`` if there was nothing to do; or ``waiting``, ``running`` or
+    ``dead`` if unfinished.
+    """
+    eligible: int
+    deleted: int
+    held: int
+    narrowed: int
+    remaining: int
+    """Expired rows that are neither deleted nor held."""
+    problem: str | None
+    """The last attempt's error, or the reason why rows are blocked."""
+    delivery: str
+    """The delivery that determines ``state``."""
+    failed: int = 0
+    """Remaining rows in dead-lettered partitions, which are not retried automatically."""
+    policy_version: str | None = None
+    """The policy version that the last batch used."""
+    hold_version: int | None = None
+    """The number of changes to the tenant's holds, as seen by the last batch."""
+    took_us: int | None = None
+    """The total duration of the batches, excluding pauses between them."""
+    blocked: int = 0
+    """Remaining rows that another row refers to, or that have an unexpired child."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReceiptVerification(Record):
+    """The result of verifying a sweep's receipts."""
+
+    sweep: str
+    receipts: int
+    deleted: int
+    digest: str
+    """A digest of all receipts. Store it elsewhere to detect later changes."""
+    problems: tuple[str, ...]
+
+
+def load_sweep(db: Connection, sweep: str) -> Any:
+    """Return a sweep's row. Raises :class:`NotFound`."""
+    row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one_or_none()
+    if row is None:
+        raise NotFound(f"there is no sweep {sweep!r}", param="sweep", hint="see: redrive sweep list")
+    return row
+
+
+def awaits_confirmation(row: Any) -> bool:
+    """Return whether a sweep awaits confirmation because it would remove more of a table than ``max_share`` allows.
+
+    This is stored as a cancellation without an actor, which needs no new column and stops workers of older releases.
+    """
+    return row.cancelled_at is not None and row.cancelled_by is None
+
+
+def build_sweep_view(db: Connection, row: Any) -> SweepView:
+    """Summarise a sweep's current state from its database row and the totals of its partitions.
+
+    ``admitted_at`` is set once all partitions have been created. ``narrowed`` counts rows kept because the retention
+    period was lengthened.
+    """
+    partition_columns = PARTITION.c
+    columns = (
+        partition_columns.deleted,
+        partition_columns.children,
+        partition_columns.held,
+        partition_columns.narrowed,
+        BLOCKED,
+    )
+    sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
+    sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
+    disabled_count = sa.func.count().filter(partition_columns.result == PartitionResult.DISABLED)
+    counts = sa.select(
+        sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
+    )
+    last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
+    deleted, children, held, narrowed, blocked, invalid_periods = map(int, totals)
+    ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
+    ended_at = ended_at or (row.admitted_at if not row.partitions else None)
+    duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
+    start = (row.sweep, row.policy, row.policy_version, row.due_at, row.cutoff_at, row.began_at, row.admitted_at)
+    cancellation = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
+    row_counts = (deleted, children, held, narrowed)
+    summary = SweepView(
+        *start,
+        ended_at,
+        *cancellation,
+        row.partitions,
+        done_count,
+        *row_counts,
+        duration_us,
+        disabled,
+        blocked,
+        invalid_periods=invalid_periods,
+    )
+    if awaits_confirmation(row):
+        return replace(
+            summary, cancelled_at=None, cancelled_why=None, awaits_confirmation=True, problem=row.cancelled_why
+        )
+    return replace(summary, problem=_describe_problem(db, summary))
+
+
+def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
+    if sweep.cancelled_at is not None:
+        return f"cancelled by {sweep.cancelled_by}: {sweep.cancelled_why}"
+    if sweep.disabled:
+        return "the policy was disabled or changed before all partitions had finished"
+    if sweep.open:
+        columns = PARTITION.c
+        failing_query = sa.select(columns.tenant, columns.problem).where(
+            columns.sweep == sweep.id, columns.result.is_(None), FAILING
+        )
+        if first_failing := db.execute(failing_query.order_by(columns.number).limit(1)).first():
+            return f"{first_failing.tenant}: {first_failing.problem}"
+    problems = [_describe_blocked_rows(db, sweep)] if sweep.blocked else []
+    if sweep.invalid_periods:
+        tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == sweep.id, _HAS_INVALID_PERIOD)
+        problems.append(describe_invalid_periods(sorted(db.scalars(tenants.distinct()))))
+    return "; ".join(problems) or None
+
+
+def _describe_blocked_rows(db: Connection, sweep: SweepView) -> str:
+    blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE_SIZE)
+    tables = sorted({table for bounds in db.scalars(blocked_query) for table in bounds["blocked_by"]})
+    return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
+
+
+def last_complete(db: Connection, policy: str) -> int | None:
+    """Return the time at which a policy's latest complete sweep ended."""
+    row = latest_complete(db, policy)
+    return None if row is None else build_sweep_view(db, row).ended_at
+
+
+def latest_complete(db: Connection, policy: str) -> Any:
+    """Return the row of a policy's latest complete sweep, or None."""
+    columns = PARTITION.c
+    has_rows_left = sa.or_(
+        columns.result.is_(None), columns.result == PartitionResult.DISABLED, BLOCKED > 0, _HAS_INVALID_PERIOD
+    )
+    query = sa.select(SWEEP).where(
+        SWEEP.c.policy == policy,
+        SWEEP.c.admitted_at.is_not(None),
+        SWEEP.c.cancelled_at.is_(None),
+        ~sa.exists().where(columns.sweep == SWEEP.c.sweep, has_rows_left),
+    )
+    return db.execute(query.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
+
+
+def describe_failed_partition(db: Connection, sweep: str, standing: Standing) -> str | None:
+    """Describe an unfinished partition that will not be retried. Examines a few, starting with those with errors."""
+    columns = PARTITION.c
+    unfinished = sa.select(columns.delivery, columns.tenant, columns.problem).where(
+        columns.sweep == sweep, columns.result.is_(None)
+    )
+    for partition in db.execute(
+        unfinished.order_by(columns.problem.is_(None), columns.number).limit(_MAX_EXAMINED)
+    ).all():
+        if (state := standing(partition.delivery)) in ("dead", "cancelled"):
+            return f"{partition.tenant}: {partition.problem or f'delivery {partition.delivery} is {state}'}"
+    return None
+
+
+def count_receipts(db: Connection, sweep: str) -> int:
+    """Count a sweep's receipts, one per batch."""
+    query = sa.select(sa.func.coalesce(sa.func.sum(PARTITION.c.batches), 0)).where(PARTITION.c.sweep == sweep)
+    return int(db.execute(query).scalar_one())
+
+
+def tenant_results(
+    db: Connection,
+    policy: RetentionPolicy | None,
+    rows: Rows | None,
+    sweep: str,
+    standing: Standing,
+    after: str | None = None,
+) -> Iterator[TenantView]:
+    """Yield a sweep's result for each tenant, in partition order, optionally starting ``after`` a tenant.
+
+    A tenant's counts are summed over its partitions, and its state is their worst. ``standing`` looks up the state of a
+    partition's job. ``narrowed`` counts rows kept because the retention period was lengthened.
+    """
+    row, last_number = load_sweep(db, sweep), 0
+    # A changed policy would count different rows.
+    countable_rows = rows if policy is not None and policy.may_do(row.subject) else None
+    if after is not None:
+        last_number_query = sa.select(sa.func.max(PARTITION.c.number)).where(
+            PARTITION.c.sweep == sweep, PARTITION.c.tenant == after
+        )
+        last_number = db.scalar(last_number_query)
+        if last_number is None:
+            raise NotFound(
+                f"{sweep} has no tenant of that name", param="after", hint="omit after to start from the first page"
+            )
+    for tenant, partitions in groupby(_iter_partitions(db, sweep, last_number), attrgetter("tenant")):
+        statuses = [
+            _partition_status(db, countable_rows, row.cutoff_at, partition, standing) for partition in partitions
+        ]
+        worst = min(
+            statuses,
+            key=lambda status: _STATES_WORST_FIRST.index(status.state) if status.state in _STATES_WORST_FIRST else 0,
+        )
+        deleted, narrowed = (
+            sum(status.part.deleted for status in statuses),
+            sum(status.part.narrowed for status in statuses),
+        )
+        held, remaining = sum(status.held for status in statuses), sum(status.left for status in statuses)
+        failed = sum(status.left for status in statuses if status.state == "dead")
+        blocked = sum(status.blocked for status in statuses)
+        counts = (deleted + held + narrowed + remaining, deleted, held, narrowed, remaining)
+        newest = max(
+            (status.part for status in statuses), key=lambda partition: partition.ended_at or partition.began_at or 0
+        )
+        versions_and_duration = (
+            newest.policy_version,
+            newest.hold_version,
+            sum(status.part.took_us or 0 for status in statuses) or None,
+        )
+        state, problem = worst.state, worst.part.problem
+        if worst.part.bounds.get("cutoff_at") == INVALID_CUTOFF and worst.part.result not in _UNFINISHED:
+            state, problem = "blocked", INVALID_PERIOD
+        if countable_rows is None and any(status.part.result in _UNFINISHED for status in statuses):
+            problem = problem or "remaining rows are not counted because the policy has changed"
+        yield TenantView(tenant, state, *counts, problem, worst.part.delivery, failed, *versions_and_duration, blocked)
+
+
+class _PartitionStatus(NamedTuple):
+    """A partition's state, with its held and remaining rows."""
+
+    state: str
+    part: Any
+    held: int
+    left: int
+    blocked: int
+
+
+def _partition_status(
+    db: Connection, rows: Rows | None, cutoff_at: int, partition: Any, delivery_state: Standing
+) -> _PartitionStatus:
+    """Return a partition's recorded counts, or count its rows now if it is unfinished."""
+    state = partition.result or delivery_state(partition.delivery)
+    if partition.result not in _UNFINISHED or rows is None:
+        blocked = partition.bounds.get("blocked", 0)
+        return _PartitionStatus("blocked" if blocked else state, partition, partition.held, blocked, blocked)
+    counts = rows.count(db, Scope.for_partition(partition.bounds, cutoff_at))
+    return _PartitionStatus(state, partition, counts.held, counts.free + counts.blocked, counts.blocked)
+
+
+def verify_receipts(db: Connection, sweep: str) -> ReceiptVerification:
+    """Recompute each partition's receipt chain and totals."""
+    partition_count = load_sweep(db, sweep).partitions
+    receipts, deleted, problems, sweep_digest = 0, 0, list[str](), hashlib.sha256(sweep.encode())
+    expected_number = 1
+    for partition in _iter_partitions(db, sweep):
+        problems += _gap_problems(expected_number, partition.number)
+        expected_number = partition.number + 1
+        partition_receipts = db.execute(
+            sa.select(RECEIPT)
+            .where(RECEIPT.c.sweep == sweep, RECEIPT.c.partition == partition.number)
+            .order_by(RECEIPT.c.number)
+        ).all()
+        problems += [
+            f"partition {partition.number} ({partition.tenant}): {problem}"
+            for problem in _chain_problems(partition, partition_receipts)
+        ]
+        receipts, deleted = (
+            receipts + len(partition_receipts),
+            deleted + sum(receipt.deleted for receipt in partition_receipts),
+        )
+        sweep_digest.update(partition.digest.encode())
+    problems += [*_gap_problems(expected_number, partition_count + 1), *_orphan_problems(db, sweep)]
+    return ReceiptVerification(sweep, receipts, deleted, sweep_digest.hexdigest(), tuple(problems))
+
+
+def _gap_problems(expected: int, actual: int) -> Iterable[str]:
+    """Report a gap in the partition numbers."""
+    if actual == expected + 1:
+        yield f"partition {expected} is missing"
+    elif actual > expected:
+        yield f"partitions {expected} to {actual - 1} are missing"
+
+
+def _orphan_problems(db: Connection, sweep: str) -> Iterable[str]:
+    """Report receipts whose partition is missing."""
+    same_partition = PARTITION.c.sweep == RECEIPT.c.sweep, PARTITION.c.number == RECEIPT.c.partition
+    sums = sa.select(sa.func.count(), sa.func.coalesce(sa.func.sum(RECEIPT.c.deleted), 0))
+    count, deleted = db.execute(sums.where(RECEIPT.c.sweep == sweep, ~sa.exists().where(*same_partition))).one()
+    if count:
+        yield f"receipts of missing partitions: {count:,}, for {deleted:,} deleted rows"
+
+
+def _chain_problems(partition: Any, receipts: Sequence[Any]) -> Iterable[str]:
+    """Recompute the hash chain of a partition's receipts, one per batch, and yield the first discrepancy."""
+    digest = ""
+    for number, receipt in enumerate(receipts, 1):
+        receipt_fields = {name: value for name, value in receipt._mapping.items() if name != "digest"}
+        digest = chain_digest(digest, receipt_fields)
+        if receipt.number != number:
+            yield f"receipt {number} is missing"
+            return
+        if receipt.digest != digest:
+            yield f"receipt {number} was changed"
+            return
+    if partition.digest != digest:
+        yield f"receipts after number {len(receipts)} are missing"
+    elif partition.deleted != sum(receipt.deleted for receipt in receipts):
+        yield "its count of deleted rows differs from the total of its receipts"
+
+
+def _iter_partitions(db: Connection, sweep: str, last_number: int = 0) -> Iterator[Any]:
+    """Yield the partitions after number ``last_number``, using constant memory."""
+    while True:
+        query = sa.select(PARTITION).where(PARTITION.c.sweep == sweep, PARTITION.c.number > last_number)
+        page = db.execute(query.order_by(PARTITION.c.number).limit(PAGE_SIZE)).all()
+        if not page:
+            return
+        yield from page
+        last_number = page[-1].number
+
+
+create_dicts(globals())

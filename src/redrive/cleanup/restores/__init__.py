@@ -1,0 +1,1 @@
+"""Put archived rows back."""

@@ -1,0 +1,180 @@
+"""The effect that a sweep would have, and the limits that it is measured against."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.catalog.periods import find_invalid_periods
+from redrive.cleanup.legal_holds.conditions import Test
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import Scope
+from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE
+from redrive.cleanup.selection.rows import Rows
+from redrive.cleanup.selection.survey import HoldCount, count_sweep_rows, scopes
+from redrive.cleanup.selection.tenant_counts import count_each, count_matching, run_each
+from redrive.domain.units import DAY
+from redrive.ledger.records import Record
+from redrive.ledger.times import format_span
+
+TENANT_SHARE: Final = 0.9
+"""The largest share of one tenant's rows that needs no confirmation, unless ``max_share`` is larger."""
+TENANT_MINIMUM: Final = 100
+"""The smallest backlog for which a tenant's share is checked."""
+BACKLOG_AGE: Final = 7 * DAY
+"""Rows that expired longer ago than this are a backlog."""
+
+
+@dataclass(frozen=True, slots=True)
+class TableImpact(Record):
+    """The rows that a sweep would delete or change in one table."""
+
+    table: str
+    affected: int
+    total: int
+    share: float
+    """``affected`` as a fraction of ``total``, from 0 to 1."""
+
+    def __str__(self) -> str:
+        return f"{self.affected:,} of {self.total:,} rows in {self.table} ({format_percent(self.share)})"
+
+
+@dataclass(frozen=True, slots=True)
+class Impact(Record):
+    """The effect of a sweep on the current data."""
+
+    policy: str
+    action: str
+    """``delete``, ``soft-delete`` or ``anonymise``."""
+    keep_us: int
+    cutoff_at: int
+    """Older rows have expired, unless their tenant has its own period."""
+    tenant_periods: bool
+    """Whether tenants can have their own periods."""
+    tables: tuple[TableImpact, ...]
+    """The swept table, followed by the tables whose rows are deleted with it."""
+    holds: tuple[HoldCount, ...]
+    held: int
+    """Expired rows under a legal hold."""
+    blocked_by: dict[str, int]
+    """Expired rows that must stay because of a row in another table, by that table."""
+    max_share: float | None
+    over_limit: str | None
+    """The reason why the sweep would wait for confirmation, if it exceeds ``max_share``."""
+    warning: str | None
+    """Set if the retention period is suspiciously short."""
+    upper_bound: bool = False
+    """Whether the policy has a ``divide`` function, which may leave out some of the counted rows."""
+    archive_us: int | None = None
+    """How long deleted rows stay in the archive before they are finally erased. None if they are erased at once."""
+    invalid_period_tenants: tuple[str, ...] = ()
+    """Tenants whose rows never expire, because their period is not a number or is under one hour."""
+
+
+def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
+    """Count the effect of a sweep. Reads every affected table in full."""
+    policy, totals = rows.policy, count_sweep_rows(db, rows, cutoff_at)
+    action = "delete" if policy.deletes else "anonymise" if policy.anonymise else "soft-delete"
+    tables = tuple(
+        TableImpact(table.table, table.affected, table.total, table.affected / max(table.total, 1))
+        for table in totals.tables
+    )
+    max_share = policy.max_share or 1.0
+    excess = _describe_excess(tables, totals.counts.blocked_by, max_share) or _describe_emptied_tenant(
+        db, rows, cutoff_at, max_share
+    )
+    return Impact(
+        policy=policy.name,
+        action=action,
+        keep_us=policy.keep_us,
+        cutoff_at=cutoff_at,
+        tenant_periods=policy.periods is not None,
+        tables=tables,
+        holds=_with_coverage(db, rows, totals.holds),
+        held=totals.counts.held,
+        blocked_by=dict(totals.counts.blocked_by),
+        max_share=policy.max_share,
+        over_limit=f"the sweep would {action} {excess}, but max_share is {max_share * 100:g}%" if excess else None,
+        warning=short_period(policy),
+        invalid_period_tenants=find_invalid_periods(db, rows.graph),
+    )
+
+
+def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
+    """Describe the tables that would lose more than the share ``limit`` of their rows."""
+    if over_limit := [table for table in tables if table.share > limit]:
+        return " and ".join(map(str, over_limit))
+    # Deleting the leaves of a tree unblocks their parents within the same sweep.
+    root = tables[0]
+    max_affected = root.affected + blocked_by.get(root.table, 0)
+    if root.affected and (share := max_affected / root.total) > limit:
+        return f"up to {TableImpact(root.table, max_affected, root.total, share)}"
+    return None
+
+
+def _describe_emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) -> str | None:
+    """Describe the first tenant that would lose nearly all of its rows at once.
+
+    A dormant tenant loses its last rows in the first sweep after they expire. So only a tenant with a backlog counts,
+    which is the result of a new policy, a shortened period or wrong timestamps.
+    """
+    if limit >= 1 or rows.graph.tenant is None:
+        return None
+    count_query = sa.select(sa.func.count()).select_from(rows.conditions.table)
+    count_query = count_query.where(rows.conditions.owned_by(rows.conditions.tenant))
+    for overdue, counts in count_each(db, rows, scopes(db, rows, cutoff_at - BACKLOG_AGE)):
+        if counts.free < TENANT_MINIMUM:
+            continue
+        affected = rows.count(db, Scope(overdue.tenant, cutoff_at)).free
+        total = db.execute(count_query, rows.parameters(overdue)).scalar_one()
+        if (share := affected / total) > max(limit, TENANT_SHARE):
+            return f"{TableImpact(rows.graph.root.table, affected, total, share)} for tenant {overdue.tenant}"
+    return None
+
+
+def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:
+    """Set ``covered`` on each source of legal holds: the number of rows that it protects, expired or not.
+
+    Only sources with open holds are counted, a page of tenants at a time.
+    """
+    active_sources = {(source.table, source.source) for source in sources if source.open}
+
+    @cache
+    def statement(rows: Rows) -> Any:
+        tests: dict[tuple[str, str], list[Test]] = {source: [] for source in active_sources}
+        for node, protection, test in rows.conditions.by_source:
+            tests.get((node.table, str(protection.holds)), []).append(test)
+        count_query = sa.select(*(count_matching(rows, source_tests) for source_tests in tests.values()))
+        return count_query.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
+
+    protected_counts, last_tenant = Counter[tuple[str, str]](), None
+    while active_sources and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK_SIZE)).all()):
+        last_tenant, tenant_scopes = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
+        for _, (totals,) in run_each(
+            db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), tenant_scopes
+        ):
+            protected_counts.update(dict(zip(active_sources, totals, strict=True)))
+    return tuple(replace(source, covered=protected_counts[source.table, source.source]) for source in sources)
+
+
+def short_period(policy: RetentionPolicy) -> str | None:
+    """Return a warning if rows are kept for less than a day, which usually means that the unit is wrong."""
+    if policy.keep_us >= DAY or not policy.keep_us:
+        return None
+    return (
+        f"rows of {policy.table} are kept for ONLY {format_span(policy.keep_us)} after {policy.age}. "
+        'In keep, "m" means minutes and a bare number means seconds; use "d", "mo" or "y" for days, months or years'
+    )
+
+
+def format_percent(share: float) -> str:
+    """Format a fraction as a percentage, without rounding it to none or all."""
+    if 0 < share < 0.001:
+        return "<0.1%"
+    return ">99.9%" if 0.999 < share < 1 else f"{round(share * 100, 1):g}%"

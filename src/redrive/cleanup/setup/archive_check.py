@@ -1,0 +1,69 @@
+"""Check that a schema supports a policy's ``archive`` and ``after_delete``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from sqlalchemy import Connection
+
+from redrive.cleanup.archives.archive import resolve_jobs, row_key_of
+from redrive.cleanup.archives.archive_access import find_access_problems
+from redrive.cleanup.catalog.graph import Graph
+from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.catalog.schema import read_schema
+from redrive.cleanup.checks.check import PolicyFinding, run_if_permitted
+from redrive.cleanup.checks.hold_check import Problem
+from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
+from redrive.cleanup.database.archive_tables import tables_for
+from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
+from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
+from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
+from redrive.cleanup.selection.rows import Rows
+from redrive.errors import ConfigError
+
+
+def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
+    """Return the problems of a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
+    if not tables_for(policy):
+        return []
+    graph, catalog = read_schema(db, policy), SchemaCatalog(db)
+    try:
+        jobs = resolve_jobs(catalog, graph)
+        for link in graph.nullified if policy.archive_us is not None else ():
+            row_key_of(catalog, link)
+    except ConfigError as exc:
+        return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
+    problems = find_missing_privileges(db, _required_privileges(graph, jobs))
+    problems += find_access_problems(db, graph)
+    if policy.archive_us is not None:
+        problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
+    return [PolicyFinding(policy.name, *problem) for problem in problems]
+
+
+def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report the triggers and missing privileges that affect a restore. They do not prevent sweeps."""
+    db, graph = catalog.db, rows.graph
+    deletions = [TableWrite(table=node.table, event="DELETE", columns=()) for node in graph.nodes]
+    for trigger in ApplicationTriggers(db, deletions).fired:
+        hint = "if it deletes rows of another table, add that table to children, so that they are archived"
+        yield False, f"a restore does not undo the changes that {trigger} makes to other rows", hint
+    for trigger in restore_triggers(db, graph):
+        yield False, f"a restore would fire {trigger}", f"when you restore, {CHOICE_HINT}"
+    for _, message, grant in find_missing_privileges(db, restore_privileges(db, graph)):
+        yield False, message, grant
+
+
+def _required_privileges(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[RequiredPrivilege]:
+    """Yield the privileges on the application's tables that ``archive`` and ``after_delete`` add to a sweep's."""
+    policy = graph.policy
+    if policy.archive_us is not None:
+        for node in graph.nodes:
+            yield RequiredPrivilege(node.table, "SELECT", "archive rows", tuple(graph.types[node.table]))
+        for link in graph.nullified:
+            yield RequiredPrivilege(link.table, "SELECT", "archive references", link.columns)
+            yield RequiredPrivilege(link.parent, "UPDATE", "lock rows")
+    else:
+        yield from (
+            RequiredPrivilege(job.table or policy.table, "SELECT", "build after_delete jobs", job.columns)
+            for job in jobs
+        )

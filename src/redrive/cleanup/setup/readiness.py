@@ -1,0 +1,81 @@
+"""Decide whether a policy may sweep, and keep its refusal on the ledger for health reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Final
+
+from redrive.cleanup.checks.check import PolicyFinding, by_severity, check_policy
+from redrive.cleanup.legal_holds.hold_sources import RECORD_LINKS_HINT, has_undeclared_holds
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabases, translate_errors
+from redrive.cleanup.setup.archive_check import check_archive
+from redrive.cleanup.setup.installation import extend_record
+from redrive.domain.units import MINUTE
+from redrive.errors import ConfigError, RedriveError
+from redrive.ledger import features
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.refused_sweeps import list_refusals, record_check
+from redrive.process.dry_run import current_dry_run
+
+RECHECK_US: Final = MINUTE
+"""The interval at which workers check a refused policy again."""
+
+
+class Readiness:
+    """Checks policies against the live schemas of their databases. Methods block."""
+
+    def __init__(self, targets: SweptDatabases, ledger: Callable[[], Ledger]) -> None:
+        self._targets, self._ledger = targets, ledger
+
+    def findings(self, policy: RetentionPolicy, *, read_only: bool) -> list[PolicyFinding]:
+        """Return a policy's errors, warnings and notes. Unless ``read_only``, insert a trial hold and roll it back."""
+        target = self._targets.for_policy(policy)
+        with target.read_transaction() if read_only else target.dry_run_transaction() as db:
+            findings = list(check_policy(db, policy, read_only=read_only))
+            if not any(finding.stops for finding in findings):
+                findings += check_archive(db, policy)
+        return findings
+
+    def review(self, policy: RetentionPolicy) -> list[PolicyFinding]:
+        """Return a policy's findings, the most severe first, and record whether they prevent sweeps."""
+        findings = by_severity(self.findings(policy, read_only=False))
+        if current_dry_run() is None:
+            record_check(self._ledger(), policy.name, next((entry.what for entry in findings if entry.stops), None))
+        return findings
+
+    def review_refused(self, policies: Iterable[RetentionPolicy], min_age_us: int = RECHECK_US) -> None:
+        """Check the refused ones among ``policies`` again, so that a refusal ends when its cause is fixed."""
+        now = self._ledger().estimate()
+        refusals = self._ledger().peek_sync(lambda tx: list_refusals(tx, now))
+        names = {refusal.policy for refusal in refusals if not min_age_us or refusal.checked_at <= now - min_age_us}
+        for policy in policies:
+            if policy.name in names:
+                with suppress(RedriveError), translate_errors():  # the refusal stands
+                    self.review(policy)
+
+    def require(self, policy: RetentionPolicy) -> None:
+        """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
+
+        Also record the links to legal holds that are new since the installation. A role that may not is refused, unless
+        the links protect no rows from this policy.
+        """
+        for finding in self.review(policy):
+            if finding.stops:
+                self._protect_undeclared_holds(policy)
+                raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+            if finding.hint == RECORD_LINKS_HINT and current_dry_run() is None:
+                with self._targets.for_policy(policy).write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+                    is_recorded = extend_record(db, policy)
+                if not is_recorded:
+                    record_check(self._ledger(), policy.name, finding.what)
+                    raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+
+    def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
+        """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""
+        with suppress(RedriveError), translate_errors():  # the caller reports the policy's own problem
+            with self._targets.for_policy(policy).read_transaction() as db:
+                is_at_risk = has_undeclared_holds(db, policy)
+            if is_at_risk and current_dry_run() is None:
+                self._ledger().transact_sync(lambda tx, now: features.record(tx, features.UNDECLARED_HOLDS))

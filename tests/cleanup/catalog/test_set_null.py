@@ -1,0 +1,144 @@
+"""A child with ``action = "set_null"`` keeps its rows and loses its reference."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from typing import Any
+
+import pytest
+from tests.cleanup.archive_support import add_notes, contents, run_sweep
+from tests.support.swept_support import POLICY, Swept
+
+from redrive.cleanup.policies.options import build
+from redrive.errors import InvalidInput
+
+NOTES = {**POLICY, "holds": False}
+PIN = {"table": "pin", "column": "note", "action": "set_null"}
+
+
+def make_pins(swept: Swept, reference: str = "REFERENCES note (id)") -> None:
+    """Create three expired notes, each with a pin. The second pin has a flag."""
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    swept.do(
+        f"CREATE TABLE pin (id INTEGER PRIMARY KEY, flag BOOLEAN, at {swept.time}, note INTEGER {reference})",
+        "INSERT INTO pin (id, note, flag) VALUES (1, 1, false), (2, 2, true), (3, 3, false)",
+    )
+
+
+def read(swept: Swept, query: str = "SELECT note FROM pin ORDER BY id") -> list[Any]:
+    with swept.engine.begin() as db:
+        return list(db.exec_driver_sql(query).scalars())
+
+
+@pytest.mark.slow
+@pytest.mark.promise("sweep-set-null")
+@pytest.mark.full_except("sqlite")
+def test_reference_is_cleared_unless_its_row_is_held_and_is_restored(swept: Swept) -> None:
+    make_pins(swept)
+    before = contents(swept)
+    pins = NOTES | {"table": "pin", "tenant": False, "holds": {"column": "flag"}, "enabled": False}
+    with swept.app(notes=NOTES | {"children": [PIN], "archive": "30d"}, pins=pins) as app:
+        assert [(due.removable, due.held, due.blocked) for due in app.sweeps.plan("notes")] == [(2, 1, 0)]
+        sweep = run_sweep(app)
+        assert (swept.notes(), read(swept), app.sweeps.show(sweep).children) == ([2], [None, 2, None], 0)
+        app.sweeps.restore(sweep, reason="mistake")
+    assert contents(swept) == before
+
+
+@pytest.mark.full
+def test_hint_and_suggested_policy_offer_to_clear_a_nullable_reference(swept: Swept) -> None:
+    make_pins(swept)
+    with swept.app(notes=NOTES) as app:
+        hints = " ".join(str(finding.hint) for finding in app.sweeps.check())
+        for text in (hints, app.sweeps.suggest("note", database=swept.url)):
+            (entry,) = re.findall(r'\{ table = "pin".*?\}', text)
+            assert tomllib.loads(f"child = {entry}")["child"] == PIN
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("reference", ["", "REFERENCES note (id)", "REFERENCES note (id) ON DELETE CASCADE"])
+def test_rows_outside_where_are_neither_cleared_nor_deleted(swept: Swept, reference: str) -> None:
+    make_pins(swept, reference)
+    before = contents(swept)
+    with swept.app(notes=NOTES | {"children": [PIN | {"where": "NOT flag"}], "archive": "30d"}) as app:
+        sweep = run_sweep(app)
+        assert (swept.notes(), read(swept)) == ([2] if reference else [], [None, 2, None])
+        assert app.sweeps.restore(sweep, reason="mistake").references == 2
+    assert contents(swept) == before
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT"])
+def test_chain_within_a_table_passes_on_no_holds_and_is_restored(swept: Swept, action: str) -> None:
+    swept.make()
+    add_notes(swept, *range(1, 8))
+    swept.do(
+        f"ALTER TABLE note ADD previous INTEGER REFERENCES note (id) ON DELETE {action}",
+        "UPDATE note SET previous = nullif(id - 1, 0)",
+        "UPDATE note SET at = '2999-01-01' WHERE id = 7",
+    )
+    before, child = contents(swept), PIN | {"table": "note", "column": "previous"}
+    with swept.app(
+        notes=NOTES | {"children": [child], "holds": {"where": "id = 1"}, "archive": "30d", "batch": 3}
+    ) as app:
+        sweep = run_sweep(app)
+        assert (swept.notes(), read(swept, "SELECT previous FROM note")) == ([1, 7], [None, None])
+        assert not any(finding.stops for finding in app.sweeps.check())
+        app.sweeps.restore(sweep, reason="mistake")
+    assert contents(swept) == before
+
+
+@pytest.mark.full
+def test_nested_composite_reference_keeps_its_tenant(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1)
+    swept.do(
+        "CREATE TABLE line (tenant TEXT, id INTEGER, note INTEGER REFERENCES note (id), PRIMARY KEY (tenant, id))",
+        "CREATE TABLE pin (tenant TEXT, line INTEGER, FOREIGN KEY (tenant, line) REFERENCES line (tenant, id))",
+        "INSERT INTO line VALUES ('acme', 5, 1), ('globex', 5, NULL)",
+        "INSERT INTO pin VALUES ('acme', 5), ('globex', 5)",
+    )
+    line = {"table": "line", "column": "note", "children": [PIN | {"column": ["tenant", "line"]}]}
+    swept.sweep(notes=NOTES | {"children": [line]})
+    assert (swept.notes(), read(swept, "SELECT tenant FROM pin WHERE line IS NULL")) == ([], ["acme"])
+
+
+@pytest.mark.full
+def test_row_that_a_trigger_keeps_also_keeps_its_references(swept: Swept) -> None:
+    make_pins(swept)
+    action = "BEGIN SELECT RAISE(IGNORE); END"
+    if swept.engine.name != "sqlite":
+        swept.do("CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
+        action = "EXECUTE FUNCTION skip()"
+    swept.do(f"CREATE TRIGGER keep BEFORE DELETE ON note FOR EACH ROW WHEN (old.id = 2) {action}")
+    swept.sweep(notes=NOTES | {"children": [PIN]})
+    assert (swept.notes(), read(swept)) == ([2], [None, 2, None])
+
+
+@pytest.mark.full
+def test_required_column_is_refused(swept: Swept) -> None:
+    make_pins(swept, "NOT NULL REFERENCES note (id)")
+    assert [error.split()[0] for error in swept.findings(notes=NOTES | {"children": [PIN]})] == ["pin.note"]
+
+
+def test_worker_that_would_delete_the_child_cannot_continue_the_sweep() -> None:
+    clearing = build("notes", **NOTES, children=[PIN])
+    deleting = build("notes", **NOTES, children=[PIN | {"action": "delete"}])
+    assert (clearing.may_do(clearing.subject), deleting.may_do(clearing.subject)) == (True, False)
+    assert clearing.version != build("notes", **NOTES).version
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"children": [PIN | {"action": "clear"}]},
+        {"children": [PIN | {"children": [PIN]}]},
+        {"children": [PIN | {"holds": {"column": "flag"}}]},
+        {"children": [PIN], "anonymise": ["name"]},
+    ],
+)
+def test_options_that_would_be_ignored_are_refused(options: dict[str, Any]) -> None:
+    with pytest.raises(InvalidInput, match="set_null"):
+        build("notes", **NOTES, **options)

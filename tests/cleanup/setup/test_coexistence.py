@@ -1,0 +1,113 @@
+"""Sweeps share a worker and a database with the application without disrupting it."""
+
+from __future__ import annotations
+
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.race_rig import NOTES, shop
+from tests.support.cleanup_rig import Shop
+from tests.support.cli_rig import until
+
+from redrive import Redrive
+from redrive.cleanup.database.tables import share_guard
+from redrive.cleanup.deletion.cleaner import next_size
+
+__all__ = ["shop"]
+
+
+def delete(shop: Shop, db: sa.Connection, keys: Any) -> None:
+    db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
+
+
+def guard_locks(shop: Shop, *, granted: bool) -> int:
+    query = sa.text(
+        "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database"
+        " WHERE datname = current_database() AND locktype = 'advisory' AND granted = :granted"
+        " AND objid::bigint = hashtextextended('redrive tenant acme', 0) & 4294967295"
+    )
+    with shop.engine.connect() as db:
+        return int(db.scalar(query, {"granted": granted}))
+
+
+@pytest.mark.parametrize(
+    ("per_call_s", "per_row_s", "settled"), [(0, 0.00001, 5000), (0, 0.02, 50), (0.5, 0, 50), (0, 0.5, 4), (0, 30, 1)]
+)
+def test_adaptive_batch_size_converges_without_overshooting(per_call_s: float, per_row_s: float, settled: int) -> None:
+    size = 10
+    for _ in range(12):
+        size = next_size(size, per_call_s + size * per_row_s, 5000)
+        assert size <= settled
+    assert size == settled
+
+
+@pytest.mark.slow
+@pytest.mark.promise("sweep-function")
+def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_its_lock(shop: Shop) -> None:
+    calls = []
+
+    def remove(db: sa.Connection, keys: Any) -> None:
+        idle_timeout = db.scalar(sa.text("SHOW idle_in_transaction_session_timeout"))
+        with suppress(sa.exc.OperationalError):
+            db.execute(sa.text("LOCK TABLE attachment"))  # exceeds the lock timeout
+        calls.append((len(keys), idle_timeout, guard_locks(shop, granted=True)))
+
+    shop.add("acme", 200, 100)
+    shop.do("CREATE TABLE attachment ()")
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, shop.engine.begin() as blocker:
+        app.sweeps.run("notes")
+        blocker.execute(sa.text("LOCK TABLE attachment"))
+        app.run(burst=True)
+    assert calls[0] == (10, "0", 1)
+    assert len(shop.notes()) == 100
+
+
+@pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
+def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: Shop) -> None:
+    (note,) = shop.add("acme", 200)
+    with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
+        with shop.engine.begin() as application:
+            application.execute(sa.select(shop.note).with_for_update())
+            with app.cleanup_policies.target("notes").write_transaction(lock_ms=900) as batch:
+                share_guard(batch, "notes", "acme")
+                hold = pool.submit(application.execute, sa.insert(shop.hold).values(tenant_id="acme", note_id=note))
+                until(lambda: guard_locks(shop, granted=False))
+                time.sleep(0.3)  # the hold's deadlock check, after 1 s, now falls within the batch's wait
+                with pytest.raises(sa.exc.OperationalError, match="lock timeout"):
+                    delete(shop, batch, [note])
+            hold.result()
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert shop.notes() == {note}
+
+
+@pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
+def test_other_jobs_still_start_while_a_slow_sweep_is_running(shop: Shop) -> None:
+    started, job_ran, release = list[Any](), threading.Event(), threading.Event()
+
+    def remove(db: sa.Connection, keys: Any) -> None:
+        started.append(keys)
+        release.wait(60)
+        delete(shop, db, keys)
+
+    shop.add_tenants([f"t{n}" for n in range(20)], 200)
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, ThreadPoolExecutor() as pool:
+        app.handler("report")(lambda context, job: job_ran.set())
+        app.sweeps.run("notes")
+        worker = pool.submit(app.run, burst=True)
+        try:
+            until(lambda: len(started) >= 12)
+            app.enqueue("report", {}, key="today")
+            assert job_ran.wait(20)
+            assert len(started) == 12
+        finally:
+            release.set()
+        worker.result()
+    assert shop.notes() == set()
