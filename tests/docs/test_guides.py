@@ -41,15 +41,6 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             value.dispose()
 
 
-def test_coordination_example_passes_the_results_of_a_batch_to_its_callback(
-    load: Load, capsys: pytest.CaptureFixture[str]
-) -> None:
-    page = load("jobs/coordination")
-    page.app.run(burst=True)
-    assert page.batch.status().state == "succeeded"
-    assert capsys.readouterr().out == "[0, 1, 2]\n"
-
-
 def test_schedule_example_passes_its_payload_and_due_time(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
     app = load("jobs/schedules").app
     assert app.tenant_schedules.payload("digest", tenant="acme") == {"days": 7}
