@@ -1,14 +1,11 @@
-"""Check the commands, defaults and calculations in docs/operate/limits.md against the code."""
+"""Check the defaults and calculations in the guide and reference for limits against the code."""
 
 from __future__ import annotations
 
-import re
-import shlex
 import tomllib
 from pathlib import Path
 
-import pytest
-from tests.support.cli_rig import environment, ok, run
+from tests.support.pages import examples
 
 from redrive.config.limits import parse_limits
 from redrive.domain import fairness
@@ -20,46 +17,11 @@ from redrive.worker.settings import WorkerSettings
 
 SECOND = 1_000_000
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "operate/limits.md").read_text()
-FLAT = " ".join(PAGE.split())
-
-
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-
-
-@pytest.fixture
-def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """A ledger with the destination that the page speaks of; a delivery of it."""
-    monkeypatch.chdir(tmp_path)
-    for name in environment():
-        if name.startswith("REDRIVE_"):
-            monkeypatch.delenv(name)
-    ok("init", "-q")
-    ok("destination", "add", "acme", "https://example.com/hook", "--secret", "env:SECRET", "-q")
-    published = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json
-    return str(published["deliveries"][0])
-
-
-@pytest.mark.slow
-def test_every_command_in_the_limits_docs_runs(ledger: str) -> None:
-    commands = [line[2:] for block in blocks("console") for line in block.splitlines() if line.startswith("$ ")]
-    assert len(commands) >= 13
-    for text in commands:
-        words = shlex.split(text.replace("dlv_01h7...", ledger))
-        assert words[0] == "redrive"
-        result = run(*words[1:])
-        assert result.code == 0, (text, result.err)
-    listed = {(item["kind"], item["name"]): item for item in ok("limit", "list", "-o", "json").json["items"]}
-    assert listed["tenant", "gold"]["weight"] == 3
-    assert ("handler", "mail") not in listed, "it was cleared"
-    inline = re.search(r"`redrive (limit set --tenant trial --max-waiting 10000)`", FLAT)
-    assert inline is not None
-    ok(*inline[1].split(), "--when-full", "flag")
+FLAT = " ".join(word for page in ("operate", "reference") for word in (DOCS / page / "limits.md").read_text().split())
 
 
 def test_the_configuration_example_is_valid() -> None:
-    (limits,) = (tomllib.loads(block) for block in blocks("toml"))
+    (limits,) = (tomllib.loads(block) for block in examples("operate/limits", "toml"))
     assert len(parse_limits(limits["limits"])) == 4
 
 
