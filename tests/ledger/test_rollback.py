@@ -210,7 +210,7 @@ def test_concurrent_first_uses_neither_wait_nor_fail(app: Redrive) -> None:
 
 
 def test_migrations_and_manual_cover_every_feature() -> None:
-    manual = (record.ROOT / "docs/operate/upgrading.md").read_text(encoding="utf-8")
+    manual = (record.ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+)` \|.*\| ([\w.]+) \| (Refused|Allowed) \|$", manual, re.MULTILINE)
     assert rows == [
         (name, feature.release, "Refused" if feature.is_mishandled else "Allowed") for name, feature in FEATURES.items()
