@@ -142,14 +142,14 @@ def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatc
     with engine.begin() as db:
         for statement in (
             "CREATE TABLE agency (id TEXT PRIMARY KEY, region TEXT)",
-            "CREATE TABLE viewing_note (id INTEGER PRIMARY KEY, tenant_id TEXT, created_at TIMESTAMP)",
+            "CREATE TABLE note (id INTEGER PRIMARY KEY, tenant_id TEXT, created_at TIMESTAMP)",
             "CREATE TABLE old_note (id INTEGER PRIMARY KEY, tenant_id TEXT, created_at TIMESTAMP)",
-            "CREATE INDEX note_age ON viewing_note (tenant_id, created_at)",
+            "CREATE INDEX note_age ON note (tenant_id, created_at)",
             "CREATE TABLE legal_hold (note_id INTEGER, tenant_id TEXT, released_at TIMESTAMP)",
             "CREATE INDEX hold_note ON legal_hold (note_id)",
             "INSERT INTO agency VALUES ('quay', 'eu'), ('harbour', 'uk')",
-            "INSERT INTO viewing_note VALUES (1, 'quay', '2021-05-05'), (2, 'quay', '2022-01-01')",
-            "INSERT INTO viewing_note VALUES (3, 'harbour', '2021-05-05')",
+            "INSERT INTO note VALUES (1, 'quay', '2021-05-05'), (2, 'quay', '2022-01-01')",
+            "INSERT INTO note VALUES (3, 'harbour', '2021-05-05')",
             "INSERT INTO legal_hold VALUES (2, 'quay', NULL)",
         ):
             db.execute(sa.text(statement))
@@ -162,6 +162,6 @@ def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatc
         app.sweeps.run("notes")
         app.run(burst=True)
     with engine.begin() as db:
-        assert db.scalars(sa.text("SELECT id FROM viewing_note ORDER BY id")).all() == [2, 3]
+        assert db.scalars(sa.text("SELECT id FROM note ORDER BY id")).all() == [2, 3]
         assert db.scalars(sa.text("SELECT id FROM old_note")).all() == [1]
     engine.dispose()
