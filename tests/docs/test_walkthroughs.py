@@ -1,0 +1,62 @@
+"""Each guide runs from top to bottom in an empty directory, and prints the output that it shows."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from tests.support.pages import ROOT
+from tests.support.walkthrough import Walkthrough, first_missing_line, walkthrough
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Walkthrough]:
+    with walkthrough(tmp_path) as reader:
+        yield reader
+
+
+@pytest.mark.parametrize("page", ["operate/limits", "sweeps/holds", "sweeps/running"])
+def test_guide_prints_the_output_that_it_shows(reader: Walkthrough, page: str) -> None:
+    reader.follow(page)
+
+
+def test_coordination_guide_merges_debounced_jobs_and_stops_the_blocked_sequence(reader: Walkthrough) -> None:
+    reader.follow("jobs/coordination")
+    assert reader.output.count("reindexed product 9") == 2
+    assert "order 2: close" not in reader.output
+
+
+def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_file(reader: Walkthrough) -> None:
+    reader.follow("sweeps/archives")
+    attachment = Path("files/1.pdf")
+    attachment.parent.mkdir()
+    attachment.touch()
+    policy = Path("redrive.toml")
+    policy.write_text(policy.read_text().replace('"20y"', '"20d"').replace('archive = "30d"\n', ""))
+    for command in ("sweep install", "sweep run notes", "worker --burst"):
+        reader.enter(f"redrive {command} --app shop:app")
+    assert not attachment.exists()
+
+
+def test_upgrade_guide_migrates_a_ledger_of_the_previous_release(reader: Walkthrough) -> None:
+    with closing(sqlite3.connect("redrive.db")) as ledger:
+        ledger.executescript((ROOT / "tests/compatibility/0.7.0/sqlite.sql").read_text("utf-8"))
+    reader.follow("operate/upgrading")
+
+
+@pytest.mark.parametrize(
+    ("shown", "missing"),
+    [
+        ("deleted  2 rows in 5 ms\nkept ...", None),
+        ("deleted 3 rows in 5 ms", "deleted 3 rows in 5 ms"),
+        ("deleted 2 rows", "deleted 2 rows"),
+        ("kept 1 row\ndeleted ...", "deleted ..."),
+    ],
+)
+def test_shown_output_may_differ_only_in_times_and_omissions(shown: str, missing: str | None) -> None:
+    assert first_missing_line(shown, "started\ndeleted 2 rows in 1.5 s\nkept 1 row\n") == missing
