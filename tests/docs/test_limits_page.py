@@ -29,7 +29,7 @@ def test_documented_limit_lease_and_retry_defaults_match_the_code() -> None:
     assert f"`retry_share = {WorkerSettings().retry_share}`" in FLAT
     deployment = (DOCS / "operate/deploy.md").read_text()
     assert f"after {WorkerSettings().lease_s:g} seconds by default" in deployment
-    assert f"{OWN_FAULTS_PER_ATTEMPT}th consecutive" in (DOCS / "jobs/retries.md").read_text()
+    assert f"{OWN_FAULTS_PER_ATTEMPT}th consecutive" in (DOCS / "reference/jobs.md").read_text()
     small, large = Rate.parse("5/s").default_burst, Rate.parse("100/s").default_burst
     assert f"{small} for `5/s`, {large} for `100/s`" in FLAT
     assert f"last {WINDOW_US / (60 * SECOND):g} minutes" in FLAT

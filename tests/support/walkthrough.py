@@ -28,8 +28,9 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from tests.support.cli_rig import run
+from tests.support.cli_rig import app as cli
 from tests.support.pages import ROOT
+from typer.testing import CliRunner
 
 from redrive import Redrive
 
@@ -65,11 +66,10 @@ class Walkthrough:
         self.output = ""
         """Everything that the redrive commands have printed."""
 
-    def follow(self, page: str) -> None:
-        self.follow_text((ROOT / "docs" / f"{page}.md").read_text("utf-8"))
-
-    def follow_text(self, text: str) -> None:
-        for language, code in BLOCK.findall(text):
+    def follow(self, page: str, *, until: str | None = None) -> None:
+        """Run the page's blocks in order, up to the heading ``until``."""
+        text = (ROOT / "docs" / f"{page}.md").read_text("utf-8")
+        for language, code in BLOCK.findall(text[: text.index(f"# {until}\n")] if until else text):
             getattr(self, f"_{language}")(code)
 
     def query(self, statement: str) -> list[tuple[Any, ...]]:
@@ -86,11 +86,11 @@ class Walkthrough:
         assert program == "redrive", command
         assert not ENDLESS_WORKER.match(command), f"add --burst or --until-idle: {command}"
         self.forget_modules()
-        result = run(*arguments, env={"COLUMNS": "200"})
+        result = CliRunner().invoke(cli, arguments, env={"COLUMNS": "200"}, catch_exceptions=False)
         exit_code = re.search(r"# exits with (\d+)", command)
-        assert result.code == (int(exit_code[1]) if exit_code else 0), f"$ {command}\n{result.out}{result.err}"
-        self.output += result.out + result.err
-        return result.out + result.err
+        assert result.exit_code == (int(exit_code[1]) if exit_code else 0), f"$ {command}\n{result.output}"
+        self.output += result.output
+        return result.output
 
     def forget_modules(self) -> None:
         """Make the next command import the guide's files again, as a new process would."""
@@ -133,9 +133,6 @@ class Walkthrough:
             printed = self.enter(command)
             missing = first_missing_line(shown, printed)
             assert missing is None, f"The guide shows:\n{missing}\n\nThe real output is:\n$ {command}\n{printed}"
-
-    def _text(self, code: str) -> None:
-        """Formulas and diagrams have nothing to run."""
 
 
 @contextmanager
