@@ -14,9 +14,10 @@ from tests.support.pages import examples
 @pytest.mark.slow
 @pytest.mark.promise("jobs-page")
 def test_first_task_and_testing_guide_examples_run(tmp_path: Path) -> None:
-    shop, enqueue, *_ = examples("jobs/tasks")
+    shop, *_ = examples("jobs/tasks")
     (tmp_path / "shop.py").write_text(shop)
     (tmp_path / "test_shop.py").write_text("\n".join(examples("jobs/testing")))
+    enqueue = "from shop import app, send_invoice; app.init(); send_invoice.enqueue('A-1', total='9.50')"
     subprocess.run([sys.executable, "-c", enqueue], cwd=tmp_path, env=environment(), check=True, timeout=300)
     worker_run = call("worker", "--burst", cwd=tmp_path, REDRIVE_APP="shop:app")
     assert "invoice for A-1, attempt 1" in worker_run.out

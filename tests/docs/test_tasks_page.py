@@ -22,10 +22,15 @@ def shop(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "shop", module)
     exec("\n".join(examples("jobs/tasks")), vars(module))
     with module.app:
+        module.app.init()
         yield module
 
 
 def test_embedded_worker_runs_the_jobs_that_are_due(shop, capsys):
+    job = shop.send_invoice.enqueue("A-1", total="9.50")
+    shop.send_invoice.using(delay="5m").enqueue("A-2", total=20)
+    shop.app.enqueue_many(shop.send_invoice.spec(f"B-{n}", total=5) for n in range(100))
+
     async def work():
         output = ""
         async with asyncio.timeout(60), shop.background_worker():
@@ -36,11 +41,12 @@ def test_embedded_worker_runs_the_jobs_that_are_due(shop, capsys):
 
     output = asyncio.run(work())
     assert [output.count(order) for order in ("A-1", "A-2", "B-")] == [1, 0, 100]
-    assert shop.job.result(timeout=10) == Decimal("9.50")
+    assert job.result(timeout=10) == Decimal("9.50")
 
 
 def test_key_deduplicates_and_distinguishes_integers_from_strings(shop):
     keyed_task = shop.send_invoice.using(key="A-2", tenant="acme")
+    assert keyed_task.enqueue("A-2", total=20).created
     assert not keyed_task.enqueue("A-2", total=20).created
     with pytest.raises(Conflict):
         keyed_task.enqueue("A-2", total=21)
