@@ -27,7 +27,7 @@ def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.Cap
     names: dict[str, Any] = {}
     exec(start, names)
     with names["app"] as app, closing(names["receiver"]) as receiver:
-        assert capsys.readouterr().out == 'verified: {"order":1}\n'
+        assert capsys.readouterr().out == examples("webhooks/customers", "text")[0]
         for step in steps:
             exec(step, names)
         app.run(burst=True)

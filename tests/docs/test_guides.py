@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 from types import ModuleType
 from unittest.mock import Mock, patch
@@ -12,7 +10,6 @@ from unittest.mock import Mock, patch
 import pytest
 from fastapi.testclient import TestClient
 from sqlalchemy import Engine, text
-from tests.support.cli_rig import ok
 from tests.support.pages import examples
 
 from redrive import Redrive, Unknown
@@ -41,14 +38,6 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             value.dispose()
 
 
-def test_schedule_example_passes_its_payload_and_due_time(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
-    app = load("jobs/schedules").app
-    assert app.tenant_schedules.payload("digest", tenant="acme") == {"days": 7}
-    app.schedules.run("report", at=datetime(2026, 8, 21, tzinfo=UTC))
-    app.run(burst=True)
-    assert "1 days before 2026-08-21" in capsys.readouterr().out
-
-
 @pytest.mark.parametrize(("lookups", "charges"), [([True], 1), ([False], 2), ([None, True], 1)])
 def test_payment_example_checks_for_an_existing_charge_before_retrying(
     load: Load, lookups: list[bool | None], charges: int
@@ -71,17 +60,6 @@ def test_outbox_example_commits_or_rolls_back_the_order_row_and_its_event_togeth
         assert connection.execute(text("SELECT * FROM orders")).all() == [("A-1", 10)]
     republished = [page.app.publish("order.placed", {"id": key}, event_id=("placed", key)) for key in ("A-1", "A-2")]
     assert [event.created for event in republished] == [False, True]
-
-
-def test_a_destination_is_registered_and_changed(load: Load) -> None:
-    export, *commands = "".join(examples("webhooks/sending", "sh")).replace("\\\n", "").splitlines()
-    for command in commands:
-        ok(*shlex.split(command)[1:], env={"REDRIVE_LEDGER": export.removeprefix("export REDRIVE_LEDGER=")})
-    page = load("webhooks/sending")
-    assert len(page.event.deliveries) == 1
-    settings = page.app.destinations.get("accounting", tenant="acme").settings
-    assert (settings.timeouts.total, len(settings.secrets)) == (60, 2)
-    assert page.app.publish("order.item.added", {}, event_id="item", tenant="acme").deliveries == ()
 
 
 def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.CaptureFixture[str]) -> None:

@@ -11,6 +11,8 @@ import pytest
 from tests.support.pages import ROOT
 from tests.support.walkthrough import Walkthrough, first_missing_line, walkthrough
 
+from redrive import Redrive
+
 pytestmark = pytest.mark.slow
 
 
@@ -20,7 +22,7 @@ def reader(tmp_path: Path) -> Iterator[Walkthrough]:
         yield reader
 
 
-@pytest.mark.parametrize("page", ["operate/limits", "sweeps/holds", "sweeps/running"])
+@pytest.mark.parametrize("page", ["jobs/tasks", "operate/limits", "sweeps/holds", "sweeps/running"])
 def test_guide_prints_the_output_that_it_shows(reader: Walkthrough, page: str) -> None:
     reader.follow(page)
 
@@ -29,6 +31,23 @@ def test_coordination_guide_merges_debounced_jobs_and_stops_the_blocked_sequence
     reader.follow("jobs/coordination")
     assert reader.output.count("reindexed product 9") == 2
     assert "order 2: close" not in reader.output
+
+
+def test_retry_guide_charges_the_card_once(reader: Walkthrough) -> None:
+    reader.follow("jobs/retries")
+    assert reader.output.count("charged 4200 cents") == 1
+
+
+def test_schedule_guide_runs_the_report_once(reader: Walkthrough) -> None:
+    reader.follow("jobs/schedules", until="Use an external scheduler")  # tests/scheduling runs that section
+    assert reader.output.count("days before 2026-08-21") == 1
+
+
+def test_webhook_guide_rotates_the_secret_and_changes_the_timeout(reader: Walkthrough) -> None:
+    reader.follow("webhooks/sending")
+    with Redrive("sqlite:///shop.db") as app:
+        settings = app.destinations.get("accounting", tenant="acme").settings
+    assert (settings.timeouts.total, len(settings.secrets)) == (60, 2)
 
 
 def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_file(reader: Walkthrough) -> None:
