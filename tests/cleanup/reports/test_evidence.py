@@ -21,7 +21,7 @@ TENANTS = 'tenants = { table = "agency", column = "id" }\n'
 
 
 def digest(secret: str, rows: Any) -> str:
-    """The standard library's HMAC of rows' keys, as docs/sweeps/running.md says receipts have it."""
+    """The standard library's HMAC of rows' keys, as docs/reference/sweeps.md says receipts have it."""
     return hmac.new(secret.encode(), ",".join(sorted(map(str, rows))).encode(), "sha256").hexdigest()
 
 
