@@ -90,4 +90,8 @@ def interrupt(
     if result.paused_name is not None:
         resume = shlex.join(["redrive", "resume", f"--{result.paused_kind}", result.paused_name, "--reason", "fixed"])
         session.out.note(f"{result.paused_kind} {result.paused_name} is paused. After the fix, resume with: {resume}")
+    elif pause:
+        scope = ["--handler", handler] if tenant is None else ["--tenant", tenant]
+        pause_command = shlex.join(["redrive", "pause", *scope, "--reason", reason])
+        session.out.note(f"nothing was paused; to pause anyway, run: {pause_command}")
     return 0
