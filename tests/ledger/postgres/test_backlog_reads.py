@@ -73,6 +73,13 @@ def test_limit_that_throttles_nothing_adds_few_page_reads(
     assert page_reads(queue, 4) <= max_ratio * without_limit
 
 
+def test_unrelated_limit_adds_few_page_reads_to_a_large_claim(queue: QueueHarness) -> None:
+    add_backlog(queue, 1000, 1000)
+    without_limit = page_reads(queue, 100)
+    limit_idle_tenant(queue)
+    assert page_reads(queue, 100) <= 1.4 * without_limit
+
+
 @pytest.mark.parametrize("has_limit", [False, True], ids=["plain", "limit"])
 @pytest.mark.parametrize("tenant_count", [1, 2000], ids=["one", "many"])
 @pytest.mark.full_except("one-limit", "many-plain")

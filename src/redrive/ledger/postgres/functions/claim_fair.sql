@@ -86,6 +86,7 @@ DECLARE
   is_first   boolean := true;
   rest       int := quota;
   is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
+  tops_up    boolean := false;             -- the first step served all of its 80 flows, and met no limit
   spread     int;                          -- tenants, or flows of one tenant, examined per step
   step       record;                       -- the step's flows: see turns_1
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
@@ -100,7 +101,7 @@ DECLARE
   served     int; last_share bigint; last_left int;
 BEGIN
   LOOP
-    spread := CASE WHEN c.gated AND NOT is_narrow THEN 80 ELSE least(512, rest) END;
+    spread := CASE WHEN NOT c.gated OR is_narrow THEN least(512, rest) WHEN tops_up THEN least(80, rest) ELSE 80 END;
     step := {schema}.turns_1(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
     from_share := step.from_share;
     around := step.around;
@@ -135,7 +136,7 @@ BEGIN
     -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
     amount := CASE WHEN limited THEN {schema}.passable_1(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
     dealt := {schema}.deal_1(step.f_share, weights, states, first_share, left_over, amount,
-                             greatest(1, CASE WHEN c.gated THEN quota ELSE rest END / spread),
+                             greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
                              step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
 
     room := c.room;
@@ -170,6 +171,7 @@ BEGIN
       END IF;
     END IF;
     rest := rest - (room - c.room);
+    tops_up := is_first AND room - c.room >= 80 AND 0 = ALL (states);
     is_first := false;
     is_narrow := false;
 
