@@ -36,9 +36,9 @@ class WorkerSettings:
     Durations can be seconds, a timedelta or a string such as ``"30s"``. They are stored as seconds.
 
     Attributes:
-        slots: Maximum concurrent attempts, which also bounds the attempts lost in a crash. Defaults to 100, or to 16 if
-            any handler is sync and ``threads`` is not set. If you set it, webhooks count too: see ``webhook_slots``.
-            While long jobs fill the default slots, other jobs can use a quarter more.
+        slots: Maximum concurrent attempts. Without ``prefetch``, it also bounds the attempts lost in a crash. Defaults
+            to 100, or to 16 if any handler is sync and ``threads`` is not set. If you set it, webhooks count too: see
+            ``webhook_slots``. While long jobs fill the default slots, other jobs can use a quarter more.
         lease_s: Lease duration, 30 s by default. Leases are extended after a third of this time. Other workers detect a
             dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
         reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
