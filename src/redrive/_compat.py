@@ -246,6 +246,7 @@ MOVED: Final[dict[str, str]] = {
     "redrive.rejections": "redrive.producer.rejections",
     "redrive.results": "redrive.producer.results",
     "redrive.running": "redrive.runtime.runner",
+    "redrive.runtime.recover_entry": "redrive.verbs.entry",
     "redrive.webhooks.sender.odd_head": "redrive.webhooks.sender.lenient_parser",
     "redrive.webhooks.trust": "redrive.webhooks.privileged_settings",
     "redrive.worker.garbage": "redrive.runtime.gc_tuning",

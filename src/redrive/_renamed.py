@@ -1509,6 +1509,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "redrive.testing.script": {"Plan": "ResponseScript"},
     "redrive.testing.wire": {"Connection": "ReceiverConnection"},
     "redrive.tracing": {"Call": "RequestSpan"},
+    "redrive.verbs.entry": {"RecoverMixin": "VerbsMixin"},
     "redrive.webhooks.catalog": {
         "Catalog": "DestinationCache",
         "Compiled": "CompiledDestination",

@@ -28,10 +28,10 @@ from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
-from redrive.runtime.recover_entry import RecoverMixin
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
+from redrive.verbs.entry import VerbsMixin
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
 
@@ -80,9 +80,7 @@ _RETENTION_NOTE = (
 
 
 @constructor_reports_wrong_types
-class Redrive(
-    TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, RecoverMixin, AdoptionMixin
-):
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, VerbsMixin, AdoptionMixin):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,

@@ -12,6 +12,9 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.references import SchemaCatalog
+from redrive.cleanup.schema import read_schema
 
 from redrive import Redrive
 from redrive.api import authorization, legacy, settings
@@ -19,9 +22,6 @@ from redrive.api.authorization import Caller
 from redrive.api.routes import deliveries, destinations, fleet, redrives, schedules
 from redrive.api.routes.pagination import EmptyRequest
 from redrive.cleanup import check
-from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.references import SchemaCatalog
-from redrive.cleanup.schema import read_schema
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound

@@ -8,14 +8,16 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from redrive.cli.command import check_reason
-from redrive.cli.filters import LIST_FILTERS, delivery_filter
+from redrive.cli.filters import delivery_filter
 from redrive.cli.id_file import parse_ids
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
+from redrive.cli.subjects import verb_context
 from redrive.cli.values import read_payload
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import describe_change
+from redrive.verbs.selection import require_ids_or_filters
 
 if TYPE_CHECKING:
     from redrive.recovery.bulk_report import BulkReport
@@ -52,11 +54,7 @@ def read_ids(arguments: Sequence[str] | None) -> tuple[str, ...] | None:
 
 def select(session: CliSession, options: Mapping[str, Any], ids: Sequence[str] | None) -> Deliveries:
     """Return the IDs or the filter on the command line. Raise :class:`InvalidInput` for both or neither."""
-    if bool(ids) is any(options[name] not in (None, []) for name in LIST_FILTERS):
-        raise InvalidInput(
-            "select deliveries with either IDs or filters" + (", but not both" if ids else ""),
-            hint="for example --destination orders, or --state waiting for all waiting deliveries",
-        )
+    require_ids_or_filters(verb_context(session), ids, options)
     return read_ids(ids) or delivery_filter(session, options)
 
 

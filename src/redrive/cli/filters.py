@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Annotated, Any, Final
@@ -11,15 +10,14 @@ import typer
 
 from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.session import CliSession
-from redrive.cli.values import complete_destination, complete_handler, read_past
-from redrive.domain.delivery import Disposition
-from redrive.errors import InvalidInput
+from redrive.cli.subjects import verb_context
+from redrive.cli.values import complete_destination, complete_handler
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
-    to_filter_value,
 )
+from redrive.verbs import selection
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
@@ -139,29 +137,9 @@ def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilt
 
 def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
-    now, values = (
-        session.now(),
-        {parameter.field: to_filter_value(options[parameter.field]) for parameter in PARAMETERS},
-    )
-    times = {
-        parameter.field: read_past(values[parameter.field], now, parameter.name)
-        for parameter in PARAMETERS
-        if parameter.kind is datetime
-    }
-    destination = destination_id(session, values["destination"], values["tenant"], values["handler"])
-    return {**values, **times, "destination": destination}
+    return selection.filter_fields(verb_context(session), options)
 
 
 def delivery_filter(session: CliSession, options: Mapping[str, Any]) -> DeliveryFilter:
     """Build a delivery filter from the options."""
-    states = None
-    if options["state"]:
-        states = tuple(_parse_state(word) for text in options["state"] for word in text.split(","))
-    return DeliveryFilter(**common_filter(session, options), dispositions=states, held=options["held"])
-
-
-def _parse_state(name: str) -> Disposition:
-    with contextlib.suppress(KeyError):
-        return Disposition[name.strip().upper()]
-    valid_states = ", ".join(state.label for state in Disposition)
-    raise InvalidInput(f"unknown state {name!r}", param="state", hint=f"one of: {valid_states}")
+    return selection.build_delivery_filter(verb_context(session), options)

@@ -1,28 +1,49 @@
-"""Argument checks for the commands that act on several kinds of object."""
+"""The context in which commands call :mod:`redrive.verbs`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final, cast
 
-from redrive.errors import InvalidInput
+from redrive.cli.output import Output
+from redrive.cli.session import CliSession
 from redrive.ledger.queries.criteria import PARAMETERS
+from redrive.verbs import context
+from redrive.verbs.context import ManagementApis, VerbContext
+from redrive.verbs.context import sole_id as sole_id
+
+_FILTERS: Final = {parameter.field: parameter for parameter in PARAMETERS}
+_FLAGS: Final = {"everything": "--all", "duration": "--for"}
 
 
-def sole_id(arguments: Sequence[str] | None, prefix: str) -> str | None:
-    """Return the ID with this prefix, if there is one. Raise :class:`InvalidInput` if other IDs accompany it."""
-    if not arguments or not any(argument.startswith(f"{prefix}_") for argument in arguments):
-        return None
-    if len(arguments) > 1:
-        raise InvalidInput(
-            f"{prefix}_... cannot be combined with other IDs", param="id", hint="run the command once for each ID"
-        )
-    return arguments[0]
+@dataclass(frozen=True)
+class CliVerbContext(VerbContext):
+    """A command's call of a verb. Messages name flags, and warnings go to the command's output."""
+
+    output: Output
+
+    def warn(self, message: str) -> None:
+        """Print a warning."""
+        self.output.warn(message)
+
+    def option(self, name: str, value: object = None) -> str:
+        """Spell an option as its flag, with a value if there is one."""
+        return _flag(name, value)
+
+
+def _flag(name: str, value: object = None) -> str:
+    if parameter := _FILTERS.get(name):
+        return parameter.flag if value is None else parameter.option(value)
+    flag = _FLAGS.get(name, f"--{name.replace('_', '-')}")
+    return flag if value is None else f"{flag} {value}"
 
 
 def refuse_options(subject: str, options: Mapping[str, object]) -> None:
     """Raise :class:`InvalidInput` if one of ``options`` is set, because the command would ignore it for ``subject``."""
-    flags = {"everything": "--all", **{parameter.field: parameter.flag for parameter in PARAMETERS}}
-    for name, value in options.items():
-        if value not in (None, []):
-            flag = flags.get(name, f"--{name.replace('_', '-')}")
-            raise InvalidInput(f"{flag} does not apply to {subject}", param=name, hint=f"remove {flag}")
+    context.refuse_options(subject, options, _flag)
+
+
+def verb_context(session: CliSession) -> VerbContext:
+    """Return the context of a command's call."""
+    return CliVerbContext(cast("ManagementApis", session.backend()), session.actor, session.out)

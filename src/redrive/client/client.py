@@ -27,8 +27,8 @@ from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
-from redrive.runtime.recover_entry import RecoverMixin
 from redrive.tasks.scalar_codec import dump_object
+from redrive.verbs.entry import VerbsMixin
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 
 @constructor_reports_wrong_types
-class Client(EraseTenantMixin, RecoverMixin):
+class Client(EraseTenantMixin, VerbsMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the

@@ -11,10 +11,8 @@ from redrive.cli.command import Reason, Yes, check_reason, command
 from redrive.cli.commands import dead_resolve, delivery, release
 from redrive.cli.filters import LIST_FILTERS
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import refuse_options, sole_id
-from redrive.domain.delivery import Disposition
-from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import PARAMETERS
+from redrive.cli.subjects import verb_context
+from redrive.verbs.cancellation import CancelTarget, find_target
 
 Subjects = Annotated[
     list[str] | None,
@@ -51,24 +49,15 @@ def cancel(
     Example: redrive cancel --destination staging --reason 'test data'
     """
     check_reason(reason)
-    if replay_id := sole_id(deliveries, "rdr"):
-        refuse_options("a replay ID", {**options, "dead": dead or None, "resolved": resolved})
-        replay = session.backend().plans.show(replay_id)
+    ids = deliveries or []
+    is_single = len(ids) == 1 and not is_id_file(ids[0])
+    target = find_target(
+        verb_context(session), ids, options | {"dead": dead, "resolved": resolved}, is_single=is_single
+    )
+    if target is CancelTarget.REPLAY:
+        replay = session.backend().plans.show(ids[0])
         session.out.confirm(f"permanently cancel replay {replay.id}?", yes=yes)
         return release.end(session, replay.id, reason)
-    if failure_id := sole_id(deliveries, "flr"):
-        group = session.backend().failures.get(failure_id, tenant=session.selected_tenant)
-        filters = [parameter for parameter in PARAMETERS if parameter.name in group.filters]
-        flags = " ".join(parameter.option(group.filters[parameter.name]) for parameter in filters)
-        hint = f"select its waiting deliveries with {flags}, and add --dead for its dead letters"
-        raise InvalidInput("cancel takes delivery IDs or a replay ID, not a failure group", param="id", hint=hint)
-    if dead or resolved or _is_one_dead_letter(session, deliveries or []):
-        refuse_options("dead letters", {name: options[name] for name in ("state", "held")})
+    if target is CancelTarget.DEAD_LETTERS:
         return dead_resolve.discard(session, options, reason, deliveries, resolved, yes)
     return delivery.cancel_selection(session, options, reason, deliveries, yes)
-
-
-def _is_one_dead_letter(session: CliSession, arguments: list[str]) -> bool:
-    if len(arguments) != 1 or is_id_file(arguments[0]):
-        return False
-    return session.operations.show(arguments[0]).disposition == Disposition.DEAD.label

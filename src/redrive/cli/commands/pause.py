@@ -4,36 +4,23 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from redrive.cli.command import Reason, UnusedYes, WhyNot, Yes, check_reason, command
-from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
+from redrive.cli.dry_run import PLACEHOLDER_REASON, run_dry
 from redrive.cli.explain import pause_text
-from redrive.cli.gates import (
-    GATE_OPTIONS,
-    HINT,
-    apply_to_gate,
-    gate_from_options,
-    gate_json,
-    gate_options,
-    gate_text,
-    resolve_gates,
-)
+from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_json, gate_options, gate_text
 from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import refuse_options
+from redrive.cli.subjects import refuse_options, verb_context
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import is_id
-from redrive.domain.values import duration_us
-from redrive.errors import Forbidden, InvalidInput, NotFound
-from redrive.ledger.records import Count, PauseView
-
-if TYPE_CHECKING:
-    from redrive.webhooks.destinations import Destination
+from redrive.errors import NotFound
+from redrive.ledger.records import Count
+from redrive.verbs import pauses
 
 Subject = Annotated[
     str | None, typer.Argument(help="Delivery (dlv_...) or replay (rdr_...); omit to select a scope", metavar="[ID]")
@@ -90,20 +77,16 @@ def pause(
     Example: redrive pause --destination orders --for 2h --reason maintenance
     """
     check_reason(reason)
+    context, stop_age = verb_context(session), age is PauseAgeOption.STOP
     if subject is not None:
         from redrive.cli.commands import delivery, release
 
-        _check_subject(subject, {**options, "for": lasts, "age": age is PauseAgeOption.STOP, "replace": replace})
-        if subject.startswith("dlv_"):
+        if pauses.is_delivery(context, subject, {**options, "duration": lasts, "age": stop_age, "replace": replace}):
             return delivery.hold(session, subject, reason, wait or "0s")
         refuse_options("a replay ID", {"wait": wait})
         return release.halt(session, reason, subject)
     refuse_options("a scope", {"wait": wait})
-    gate, _ = gate_from_options(session, options)
-    for_us = None if lasts is None else duration_us(lasts, "for")
-    new_pause = session.operations.pausing.pause(
-        gate, reason=reason, actor=session.actor, for_us=for_us, stop_age=age is PauseAgeOption.STOP, replace=replace
-    )
+    new_pause = pauses.pause_scope(context, options, reason, duration=lasts, stop_age=stop_age, replace=replace)
     if not session.out.is_table:
         session.out.document(gate_json(session, new_pause))
         return 0
@@ -147,8 +130,8 @@ def resume(
     if subject is not None:
         from redrive.cli.commands import delivery, release
 
-        _check_subject(subject, options)
-        action = partial(delivery.release if subject.startswith("dlv_") else release.resume, session, subject, reason)
+        is_delivery = pauses.is_delivery(verb_context(session), subject, options)
+        action = partial(delivery.release if is_delivery else release.resume, session, subject, reason)
     else:
         try:
             return _end_pause(session, options, reason, dry_run=dry_run)
@@ -157,76 +140,42 @@ def resume(
     return run_dry(session.out, action) if dry_run else action()
 
 
-def _check_subject(subject: str, scope_options: dict[str, Any]) -> None:
-    """Require the ID of a delivery or replay, and no option of a scope. ``--tenant`` only confines the ID."""
-    if not subject.startswith(("dlv_", "rdr_")):
-        raise InvalidInput(
-            f"{subject!r} is not a delivery ID (dlv_...) or a replay ID (rdr_...)", param="id", hint=HINT
-        )
-    refuse_options("an ID", {name: value for name, value in scope_options.items() if value and name != "tenant"})
-
-
 def _confirm_other_action(
     session: CliSession, options: dict[str, Any], reason: str, not_paused: NotFound, *, yes: bool
 ) -> Callable[[], int | None]:
-    """Return the command that enables or unblocks a scope without a pause. Raise ``not_paused`` unless it is confirmed.
-
-    A script that ends a maintenance pause must not enable an endpoint that its customer has disabled.
-    """
+    """Return the command that enables or unblocks a scope. Raise ``not_paused`` unless the user confirms it."""
     from redrive.cli.commands import destination, limit
 
-    gate = resolve_gates(session, options)[0]
+    change, webhook = pauses.find_other_block(verb_context(session), options, reason, not_paused)
+    not_paused.hint = f"to {change}, pass --yes"
     try:
-        if webhook := _find_disabled_destination(session, gate):
-            change = f"enable the disabled destination {webhook.name} ({webhook.disabled_why})"
-            action = partial(destination.enable, session, gate.name, reason)
-        else:
-            check_change(lambda: session.backend().limits.unblock(gate, reason=reason, actor=session.actor))
-            change = "lift the 429 block or open circuit breaker"
-            action = partial(limit.unblock, session, options, reason)
-        not_paused.hint = f"to {change}, pass --yes"
         session.out.confirm(f"{change}?", yes=yes)
-    except (Forbidden, NotConfirmed, NotFound):
+    except NotConfirmed:
         raise not_paused from None
-    return action
-
-
-def _find_disabled_destination(session: CliSession, gate: Gate) -> Destination | None:
-    if gate.kind is GateKind.DESTINATION and is_id(gate.name):
-        with suppress(NotFound):
-            webhook = session.backend().destinations.get(gate.name)
-            return None if webhook.enabled else webhook
-    return None
+    if webhook is None:
+        return partial(limit.unblock, session, options, reason)
+    return partial(destination.enable, session, webhook.destination_id, reason)
 
 
 def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry_run: bool) -> int:
-    pausing = session.operations.pausing
-
-    def count_ambiguous(scope: Gate) -> Count | None:
-        return pausing.in_doubt(scope, actor=session.actor, paused=True)
-
+    context = verb_context(session)
     if dry_run:
-        gate, ambiguous = apply_to_gate(session, options, count_ambiguous)
+        gate, ambiguous = apply_to_gate(session, options, partial(pauses.count_in_doubt, context))
         _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
         return 0
     check_reason(reason)
-
-    def end_pause(scope: Gate) -> tuple[PauseView, Count | None]:
-        ambiguous = count_ambiguous(scope)  # Count before workers can start them.
-        return pausing.resume(scope, reason=reason, actor=session.actor, progress=progress), ambiguous
-
     with session.out.progress("extending deadlines") as progress:
-        gate, (ended_pause, ambiguous) = apply_to_gate(session, options, end_pause)
+        gate, ended_pause, ambiguous = pauses.end_pause(context, options, reason, progress)
     if not session.out.is_table:
         session.out.document({**gate_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
         return 0
     names = session.operations.naming.labels()
     session.out.line(f"{gate_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
-    if _find_disabled_destination(session, gate):
+    if pauses.find_disabled_destination(context, gate):
         session.out.warn("the destination is still disabled; to enable it, repeat this command")
     if ambiguous is None or ambiguous.count or ambiguous.more:
         _report_ambiguous(session, gate, ambiguous, "will now be retried")
-    active_pauses = pausing.active_pauses().pauses
+    active_pauses = session.operations.pausing.active_pauses().pauses
     if active_pauses and gate != Gate(GateKind.ALL) and any(view.kind == "all" for view in active_pauses):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
     elif active_pauses:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -12,18 +11,15 @@ from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
-from redrive.cli.filters import SCOPE_HINT, common_filter
+from redrive.cli.filters import SCOPE_HINT
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import refuse_options, sole_id
+from redrive.cli.subjects import verb_context
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.text import tenants_text
-from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
+from redrive.verbs.selection import select_recovery
 
 if TYPE_CHECKING:
-    from redrive.recovery.preview import Selection
     from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 Subjects = Annotated[
@@ -75,9 +71,7 @@ def recover(
 
     Example: redrive recover --handler mail --error KeyError --include-retryable --reason 'fixed in 1.4.2'
     """
-    selection = _select(session, options, deliveries)
-    if selection.deliveries:
-        refuse_options("delivery IDs", {"resume": resume or None})
+    selection = select_recovery(verb_context(session), read_ids(deliveries), {**options, "resume": resume})
     recoveries, output = session.backend().recoveries, session.out
     arguments: dict[str, Any] = {"rate": rate, "resume": resume, "attended": is_interactive(), "actor": session.actor}
     if reason is not None:
@@ -108,35 +102,6 @@ def recover(
     if result.replay is not None and result.replay.awaits_approval:
         return 8
     return 5 if result.left_out or result.newly_dead else 0
-
-
-def _select(session: CliSession, options: dict[str, Any], arguments: list[str] | None) -> Selection:
-    """Build the selection from a failure group, delivery IDs or filters."""
-    from redrive.recovery.preview import Selection
-
-    if arguments:
-        refuse_options("an ID", {name: options[name] for name in SELECTION})
-    if failure_id := sole_id(arguments, "flr"):
-        options, arguments = {**options, **_failure_filters(session, failure_id), "include_retryable": True}, None
-    return Selection(
-        DeadLetterFilter(**common_filter(session, options)),
-        read_ids(arguments),
-        doubts_settled=options["doubts_settled"],
-        generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
-        include_retryable=options["include_retryable"],
-    )
-
-
-def _failure_filters(session: CliSession, failure_id: str) -> dict[str, Any]:
-    group = session.backend().failures.get(failure_id, tenant=session.selected_tenant)
-    if group.recover_command is None:
-        raise InvalidInput(
-            f"the deliveries of {group.subject} are stuck, and have not failed",
-            param="id",
-            hint=f"to find the cause, run: redrive why --tenant {shlex.quote(group.name)}",
-        )
-    fields = {parameter.name: parameter.field for parameter in PARAMETERS}
-    return {fields[name]: value for name, value in group.filters.items()}
 
 
 def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:

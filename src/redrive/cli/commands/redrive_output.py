@@ -26,6 +26,7 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview_text import chord_text, last_replay_text, retryable_text
+from redrive.verbs.selection import select_pacing
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
@@ -205,12 +206,7 @@ def build_selection(
 
 def build_pacing(options: Mapping[str, Any]) -> Pacing:
     """Build a replay's rate, canary size, halt threshold and attempt limit from the options."""
-    from redrive.recovery.plans import Pacing
-
-    overrides = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
-    if options["rate"] is not None:
-        overrides["rate"] = Rate.parse(options["rate"])
-    return Pacing(**overrides)
+    return select_pacing(options)
 
 
 def is_interactive() -> bool:

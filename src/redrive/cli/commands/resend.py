@@ -13,11 +13,12 @@ from redrive.cli.commands.release import follow_replay
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
+from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination, read_seconds
-from redrive.domain.instants import read_past
 from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import ExclusionReason
 from redrive.process.dry_run import describe_change
+from redrive.verbs.selection import select_resend
 
 _OPTIONS: Final = {
     "destination": filter_option(
@@ -76,21 +77,9 @@ def resend(
 
     Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
-    from redrive.recovery.resend import Resend
-
-    replay_pacing, wait_s, now = build_pacing(options), read_seconds(wait, "wait"), session.now()
-    selection = Resend(
-        deliveries=read_ids(deliveries) or (),
-        tenant=options["tenant"],
-        destination=options["destination"],
-        event_type=options["event_type"],
-        event_id=options["event_key"],
-        since=read_past(options["since"], now, "since"),
-        until=read_past(options["until"], now, "until"),
-        backfill=backfill,
-        include_received=include_received,
-        doubts_settled=doubts_settled,
-    )
+    replay_pacing, wait_s = build_pacing(options), read_seconds(wait, "wait")
+    overrides = {"backfill": backfill, "include_received": include_received, "doubts_settled": doubts_settled}
+    selection = select_resend(verb_context(session), read_ids(deliveries), options | overrides)
     plans = session.backend().plans
     preview = plans.preview(selection, actor=session.actor)
     noun = resend_wording(preview.as_dict()).noun

@@ -1,0 +1,99 @@
+"""The services, user and wording that one call of a verb uses."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from redrive.domain.actor import Actor, Role
+from redrive.domain.values import tenant_name
+from redrive.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from redrive.auth.tokens import Tokens
+    from redrive.cleanup.sweeps import Sweeps
+    from redrive.insight.failures.service import Failures
+    from redrive.ledger.base import Ledger
+    from redrive.operations.batches import Batches
+    from redrive.operations.history import History
+    from redrive.operations.limits import Limits
+    from redrive.operations.operator_api import Operations
+    from redrive.recovery.bulk import Bulk
+    from redrive.recovery.dead_letters import DeadLetters
+    from redrive.recovery.plans import Plans
+    from redrive.recovery.recoveries import Recoveries
+    from redrive.recovery.releases import Releases
+    from redrive.webhooks.destinations import Destinations
+
+_SWITCHES: Final = ("everything", "as_is", "replace", "dead", "resume")
+
+
+class ManagementApis(Protocol):
+    """The management APIs of an application. A client's have the same signatures."""
+
+    batches: Batches
+    bulk: Bulk
+    dead_letters: DeadLetters
+    destinations: Destinations
+    failures: Failures
+    history: History
+    ledger: Ledger
+    limits: Limits
+    operations: Operations
+    plans: Plans
+    recoveries: Recoveries
+    releases: Releases
+    sweeps: Sweeps
+    tokens: Tokens
+
+
+@dataclass(frozen=True)
+class VerbContext:
+    """One call of a verb from Python. The CLI overrides the methods that word or print messages."""
+
+    backend: ManagementApis
+    actor: str
+
+    @property
+    def selected_tenant(self) -> str | None:
+        """The tenant to which the call's IDs and names are confined, if any."""
+        return self.actor.selected_tenant if isinstance(self.actor, Actor) else None
+
+    def warn(self, message: str) -> None:
+        """Report a surprising effect of the call."""
+        logging.getLogger("redrive").warning("%s", message)
+
+    def option(self, name: str, value: object = None) -> str:
+        """Spell an option for a message, with a value if there is one."""
+        keyword = "event_id" if name == "event_key" else name
+        value = True if name in _SWITCHES else value
+        return f"{keyword}=" if value is None else f"{keyword}={value!r}"
+
+    def refuse_options(self, subject: str, options: Mapping[str, object]) -> None:
+        """Raise :class:`InvalidInput` if one of ``options`` is set, because it would be ignored for ``subject``."""
+        refuse_options(subject, options, self.option)
+
+
+def refuse_options(subject: str, options: Mapping[str, object], spell: Callable[[str], str]) -> None:
+    """Implement :meth:`VerbContext.refuse_options` with a function that spells an option."""
+    for name, value in options.items():
+        if value not in (None, []):
+            raise InvalidInput(f"{spell(name)} does not apply to {subject}", param=name, hint=f"remove {spell(name)}")
+
+
+def create_context(backend: Any, actor: str, tenant: str | int | None = None) -> VerbContext:
+    """Return the context of a call on an application or client. With ``tenant``, only its IDs and names are found."""
+    if tenant is not None:
+        actor = (actor if isinstance(actor, Actor) else Actor(actor, Role.ADMIN)).within(tenant_name(tenant))
+    return VerbContext(backend, actor)
+
+
+def sole_id(ids: Sequence[str] | None, prefix: str) -> str | None:
+    """Return the ID with this prefix, if there is one. Raise :class:`InvalidInput` if other IDs accompany it."""
+    if not ids or not any(candidate.startswith(f"{prefix}_") for candidate in ids):
+        return None
+    if len(ids) > 1:
+        raise InvalidInput(f"{prefix}_... cannot be combined with other IDs", param="id", hint="pass one ID at a time")
+    return ids[0]

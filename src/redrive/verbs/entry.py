@@ -1,0 +1,414 @@
+"""The verbs as methods, which the application and the API client share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, overload
+
+from redrive.domain.gates import Rate
+from redrive.domain.units import SECOND
+from redrive.domain.values import duration_us
+from redrive.errors import InvalidInput
+from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.deferred_import import DeferredModule
+from redrive.verbs.context import VerbContext, create_context
+from redrive.verbs.filters import CancelFilterOptions, FilterOptions
+
+if TYPE_CHECKING:
+    from redrive.auth.tokens import TokenView
+    from redrive.cleanup.reports.report import SweepView
+    from redrive.insight.failures.records import FailureGroup
+    from redrive.ledger.records import DeliveryView, PauseView, TimelineEntry
+    from redrive.ledger.tables.batches import BatchView
+    from redrive.ledger.tables.redrives import RedriveView
+    from redrive.recovery.recovery_report import RecoveryReport
+    from redrive.verbs import cancellation, pauses, selection, subjects
+    from redrive.verbs.cancellation import CancelReport
+    from redrive.verbs.pauses import ResumeReport
+    from redrive.webhooks.destinations import Destination
+else:
+    cancellation = DeferredModule("redrive.verbs.cancellation")
+    pauses = DeferredModule("redrive.verbs.pauses")
+    selection = DeferredModule("redrive.verbs.selection")
+    subjects = DeferredModule("redrive.verbs.subjects")
+
+_OMITTED: Final[Any] = ...
+"""The default of an ID. None is refused, or a missing ID beside ``tenant`` would select all of the tenant's work."""
+
+
+class VerbsMixin(ReportsWrongTypes):
+    """Adds the CLI's verbs to a class that has the management APIs."""
+
+    def recover(
+        self,
+        ids: str | Iterable[str] = _OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        include_retryable: bool = False,
+        allow_in_doubt: bool = False,
+        generations: int | None = None,
+        rate: Rate | str | None = None,
+        resume: bool = False,
+        actor: str = "library",
+        **filters: Unpack[FilterOptions],
+    ) -> RecoveryReport:
+        """Retry failed deliveries early and replay dead letters after a fix, as ``redrive recover`` does.
+
+        Pass IDs or at least one filter. Workers do the work after the call returns. For a preview, use ``recoveries``.
+
+        Args:
+            ids: One failure group (``flr_...``), which implies ``include_retryable``, or delivery IDs.
+            reason: Description of the fix, for the audit log.
+            handler: Only the deliveries of this handler or task name.
+            destination: Only the deliveries of the destination with this name or ID.
+            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
+            include_retryable: Include dead jobs that raised an exception that their own policy retries. They are
+                excluded by default, because they may have taken effect.
+            allow_in_doubt: Include every dead letter that may have taken effect. Check with the receiver first.
+            generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
+            rate: Rate of the retries, and of the replay. Defaults to ``10/s``.
+            resume: Also resume the handler, tenant and destination that the filters name, and enable the destination.
+            actor: User to authorize and record in the audit log.
+            **filters: Other filters, such as ``error="KeyError"`` or ``since="2h"``.
+
+        Raises:
+            InvalidInput: There are both IDs and filters, or neither.
+            Conflict: Required evidence of a fix is missing.
+            Forbidden: The replay exceeds the limits of the actor's role, or the caller is a job handler.
+        """
+        context, listed_ids, tenant = self._select(ids, tenant, actor)
+        keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
+        options = selection.check_filters("recover", keywords)
+        options.update(
+            resume=resume, include_retryable=include_retryable, doubts_settled=allow_in_doubt, generations=generations
+        )
+        selected = selection.select_recovery(context, listed_ids, options)
+        return context.backend.recoveries.start(selected, reason=reason, rate=rate, resume=resume, actor=context.actor)
+
+    def resend(
+        self,
+        ids: str | Iterable[str] = _OMITTED,
+        /,
+        *,
+        reason: str,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        event_type: str | None = None,
+        event_id: str | None = None,
+        since: datetime | timedelta | str | None = None,
+        until: datetime | timedelta | str | None = None,
+        backfill: bool = False,
+        include_received: bool = False,
+        allow_in_doubt: bool = False,
+        rate: Rate | str | None = None,
+        canary: int | None = None,
+        halt_at: int | None = None,
+        attempts: int | None = None,
+        actor: str = "library",
+    ) -> RedriveView | None:
+        """Send delivered events again, or backfill a new destination, as ``redrive resend`` does.
+
+        Each event gets a new delivery with a new ``webhook-id``, so receivers process it again. Pass IDs or at least
+        one filter. Workers do the work after the call returns. For a preview, use ``plans``.
+
+        Args:
+            ids: IDs of delivered webhooks, or of messages imported from a broker.
+            reason: Explanation for the audit log.
+            destination: Only the events of the destination with this name or ID.
+            tenant: Only the events of this tenant. Another tenant's ID is not found.
+            event_type: Only the events of this type.
+            event_id: Only the event with this ID: the one that the publisher supplied, or ``evt_...``.
+            since: Only the events accepted at or after this time, or an age such as ``"3h"``.
+            until: Only the events accepted before this time.
+            backfill: Send the events that ``destination`` has not received, instead of the delivered ones.
+            include_received: In a backfill, also send the events that the URL received through another destination.
+            allow_in_doubt: In a backfill, also send the events that the URL may have received through another one.
+            rate: Maximum rate of deliveries. Defaults to ``10/s``.
+            canary: Number of deliveries to send first as a trial. See :class:`Pacing` for this and the next defaults.
+            halt_at: Halt when more than this percentage of deliveries fail.
+            attempts: Maximum attempts per delivery.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The replay that sends the events, which is running or awaits approval. None if no event can be sent.
+
+        Raises:
+            InvalidInput: There are both IDs and filters, or neither.
+            Forbidden: The resend exceeds the limits of the actor's role.
+        """
+        context, listed_ids, tenant = self._select(ids, tenant, actor)
+        keywords = {"destination": destination, "tenant": tenant, "event_type": event_type, "event_id": event_id}
+        options = selection.check_filters("resend", {**keywords, "since": since, "until": until})
+        options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
+        selected, plans = selection.select_resend(context, listed_ids, options), context.backend.plans
+        pacing = selection.select_pacing(
+            {"rate": rate, "canary": canary, "halt_percent": halt_at, "attempts": attempts}
+        )
+        preview = plans.preview(selected, actor=context.actor)
+        if not preview.selected:
+            return None
+        return plans.create(selected, reason=reason, actor=context.actor, pacing=pacing, seen=preview, start=True)
+
+    def correct(
+        self,
+        delivery_id: str,
+        payload: Any,
+        *,
+        reason: str,
+        allow_in_doubt: bool = False,
+        tenant: str | int | None = None,
+        actor: str = "library",
+    ) -> DeliveryView:
+        """Close a dead letter and resubmit it with a corrected payload, as ``redrive correct`` does.
+
+        Args:
+            delivery_id: ID of the dead-lettered delivery.
+            payload: Corrected payload. For a task, a dictionary of its arguments in their JSON form.
+            reason: Explanation for the audit log.
+            allow_in_doubt: Proceed although the original delivery may have taken effect. Check with the receiver first.
+            tenant: Tenant that must own the delivery.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The new delivery. It has a new ID, so the receiver cannot deduplicate it.
+
+        Raises:
+            PayloadInvalid: The payload does not match the task's parameters. The dead letter stays open.
+            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false.
+            NotFound: The delivery is not an open dead letter.
+        """
+        context = create_context(self, actor, tenant)
+        new_id = context.backend.dead_letters.correct(
+            delivery_id, payload, reason=reason, actor=context.actor, doubts_settled=allow_in_doubt
+        )
+        return context.backend.operations.show(new_id, actor=context.actor)
+
+    @overload
+    def pause(
+        self,
+        /,
+        *,
+        reason: str,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        credential: str | None = None,
+        everything: bool = False,
+        as_is: bool = False,
+        duration: float | timedelta | str | None = None,
+        age: Literal["run", "stop"] = "run",
+        replace: bool = False,
+        actor: str = "library",
+    ) -> PauseView: ...
+    @overload
+    def pause(
+        self,
+        subject: str,
+        /,
+        *,
+        reason: str,
+        tenant: str | int | None = None,
+        wait: float | timedelta | str | None = None,
+        actor: str = "library",
+    ) -> DeliveryView | RedriveView: ...
+    def pause(
+        self,
+        subject: str = _OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        credential: str | None = None,
+        everything: bool = False,
+        as_is: bool = False,
+        duration: float | timedelta | str | None = None,
+        age: Literal["run", "stop"] = "run",
+        replace: bool = False,
+        wait: float | timedelta | str | None = None,
+        actor: str = "library",
+    ) -> PauseView | DeliveryView | RedriveView:
+        """Pause a handler, destination, tenant, delivery or replay, or everything, as ``redrive pause`` does.
+
+        Pass an ID or one scope. Once the call returns, no worker starts an attempt in it. Running attempts finish.
+
+        Args:
+            subject: ID of a delivery to hold (``dlv_...``), or of a replay to halt (``rdr_...``).
+            reason: Explanation for the audit log.
+            handler: Handler or task name to pause.
+            destination: Name or ID of the destination to pause.
+            tenant: Tenant to pause. With ``destination`` or an ID, the tenant that must own it.
+            credential: Pause all destinations with this credential scope.
+            everything: Pause all deliveries.
+            as_is: Accept a name that has not been used yet. With ``destination``, select a job destination instead of
+                a webhook destination.
+            duration: Length of the pause: seconds, a timedelta or a string such as ``"30m"``. Defaults to indefinite.
+            age: Whether paused time counts towards a delivery's maximum age (``run``) or not (``stop``).
+            replace: Replace the scope's existing pause.
+            wait: With a delivery ID, how long to wait for its running attempt to end. Defaults to no time.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The pause, the held delivery or the halted replay.
+
+        Raises:
+            NotFound: The name or ID is unknown.
+            Conflict: The scope is already paused, or the delivery is running, held or finished.
+        """
+        if age not in ("run", "stop"):
+            raise InvalidInput('age must be "run" or "stop"', param="age")
+        scope = _scope_options(everything, handler, destination, tenant, credential, as_is)
+        context, _, _ = self._select(subject, tenant, actor)
+        backend, actor = context.backend, context.actor
+        if subject is _OMITTED:
+            context.refuse_options("a scope", {"wait": wait})
+            return pauses.pause_scope(
+                context, scope, reason, duration=duration, stop_age=age == "stop", replace=replace
+            )
+        if pauses.is_delivery(
+            context, subject, {**scope, "duration": duration, "age": age == "stop", "replace": replace}
+        ):
+            wait_s = duration_us(wait or 0, "wait") / SECOND
+            backend.operations.pausing.hold(subject, reason=reason, actor=actor, wait_s=wait_s)
+            return backend.operations.show(subject, actor=actor)
+        context.refuse_options("a replay ID", {"wait": wait})
+        return backend.releases.halt(subject, reason=reason, actor=actor)
+
+    def resume(
+        self,
+        subject: str = _OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        credential: str | None = None,
+        everything: bool = False,
+        as_is: bool = False,
+        force: bool = False,
+        actor: str = "library",
+    ) -> ResumeReport:
+        """Resume paused deliveries, a disabled destination or a halted replay, as ``redrive resume`` does.
+
+        Pass an ID or one scope. Other pauses that cover the same deliveries still apply.
+
+        Args:
+            subject: ID of a held delivery (``dlv_...``) or a halted replay (``rdr_...``).
+            reason: Explanation for the audit log.
+            handler: Handler or task name to resume.
+            destination: Name or ID of the destination to resume.
+            tenant: Tenant to resume. With ``destination`` or an ID, the tenant that must own it.
+            credential: Credential scope to resume.
+            everything: End the pause of all deliveries.
+            as_is: With ``destination``, select a job destination instead of a webhook destination.
+            force: If the scope is not paused, enable its disabled destination, or else lift its 429 block and close its
+                circuit breaker. This also enables an endpoint that its customer has disabled.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            NotFound: The scope is not paused, or the ID is unknown.
+            Conflict: The delivery is not held, or the replay is not halted.
+        """
+        scope = _scope_options(everything, handler, destination, tenant, credential, as_is)
+        context, _, _ = self._select(subject, tenant, actor)
+        if subject is _OMITTED:
+            return pauses.resume_scope(context, scope, reason, force=force)
+        if pauses.is_delivery(context, subject, scope):
+            can_start = context.backend.operations.pausing.release(subject, reason=reason, actor=context.actor)
+            return pauses.ResumeReport("hold", still_disabled=not can_start)
+        context.backend.releases.resume(subject, reason=reason, actor=context.actor)
+        return pauses.ResumeReport("halt")
+
+    def cancel(
+        self,
+        ids: str | Iterable[str] = _OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | int | None = None,
+        dead: bool = False,
+        resolved: Literal["applied"] | None = None,
+        actor: str = "library",
+        **filters: Unpack[CancelFilterOptions],
+    ) -> CancelReport:
+        """Cancel deliveries, dead letters or a replay permanently, as ``redrive cancel`` does, without confirmation.
+
+        Filters and lists of IDs select unfinished deliveries, or dead letters with ``dead`` or ``resolved``. A single
+        delivery ID can be of either kind. For a preview, use ``bulk`` or ``dead_letters``.
+
+        Args:
+            ids: One replay ID (``rdr_...``), or delivery IDs.
+            reason: Explanation for the audit log.
+            handler: Only the deliveries of this handler or task name.
+            destination: Only the deliveries of the destination with this name or ID.
+            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
+            dead: Select dead letters instead of unfinished deliveries.
+            resolved: ``applied`` records that the receiver confirmed that the dead letters took effect.
+            actor: User to authorize and record in the audit log.
+            **filters: Other filters, such as ``event_type="order.paid"`` or ``until="1d"``.
+
+        Raises:
+            InvalidInput: There are both IDs and filters, or neither.
+            Conflict: The single delivery has already ended, or discarding the dead letters needs approval.
+        """
+        context, listed_ids, tenant = self._select(ids, tenant, actor)
+        keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
+        options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
+        options.update(dead=dead, resolved=resolved)
+        return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
+
+    def show(
+        self, subject: str, /, *, tenant: str | int | None = None, actor: str = "library"
+    ) -> (
+        DeliveryView
+        | Sequence[TimelineEntry]
+        | BatchView
+        | RedriveView
+        | Destination
+        | FailureGroup
+        | SweepView
+        | TokenView
+    ):
+        """Return the delivery, batch, replay, destination, failure group, sweep or token that an ID refers to.
+
+        An event's ID returns its history. The ID of an attempt or a generation returns its delivery, if that is among
+        the newest 10,000. A client cannot show a token.
+
+        Args:
+            subject: Any ID that ``redrive show`` takes, or the name of a webhook destination.
+            tenant: Tenant that must own the subject. Without it, a name belongs to the tenant ``default``.
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The subject does not exist, or the actor may not access it.
+        """
+        return subjects.load(create_context(self, actor, tenant), subject)  # type: ignore[no-any-return]
+
+    def _select(
+        self, ids: str | Iterable[str], tenant: str | int | None, actor: str
+    ) -> tuple[VerbContext, tuple[str, ...], str | int | None]:
+        """Return a call's context, IDs and tenant filter. Beside IDs, the tenant confines the context instead."""
+        if ids is _OMITTED:
+            return create_context(self, actor), (), tenant
+        return create_context(self, actor, tenant), selection.check_ids(ids), None
+
+
+def _scope_options(
+    everything: bool,
+    handler: str | None,
+    destination: str | None,
+    tenant: str | int | None,
+    credential: str | None,
+    as_is: bool,
+) -> dict[str, Any]:
+    scope = {"handler": handler, "destination": destination, "tenant": tenant, "credential": credential}
+    return {"everything": everything, **scope, "as_is": as_is}
