@@ -268,6 +268,7 @@ class DeadLetters:
         Raises:
             Conflict: An attempt took effect, or may have and ``doubts_settled`` is false.
             NotFound: The delivery is not an open dead letter.
+            PayloadInvalid: The delivery is a job of one of the application's tasks, and these are not its arguments.
         """
         check_reason(reason)
         check_label(actor, "actor")

@@ -6,7 +6,9 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
-from redrive.errors import ConfigError, UnknownHandler
+from redrive.domain.envelope import Undecodable
+from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
+from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
@@ -17,7 +19,9 @@ from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
 
 if TYPE_CHECKING:
+    from redrive.domain.policy import Policy
     from redrive.domain.schedule import Schedule
+    from redrive.ledger.records import DeliveryView
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -93,6 +97,23 @@ class TaskRegistry(HandlerRegistry):
 
     def _dump_object(self, value: object) -> object:
         return dump_object(value)
+
+    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
+        """Build the write that corrects a dead letter, unless the payload does not match its task's parameters."""
+        request = super().correction(view, payload, policy)
+        task = self._tasks.get(view.handler)
+        if task is not None and isinstance(request, EnqueueRequest):
+            (job,), decoders = request.items, self.job_handlers[task.name].decoders
+            if job.envelope_version in decoders.versions:  # otherwise another release of the application runs it
+                try:
+                    stored = decoders.decode(
+                        job.envelope_version, job.content_type, job.payload or b"", job.payload_hash
+                    )
+                    task._arguments.load(stored)
+                except (PayloadInvalid, Undecodable) as error:
+                    hint = f"nothing was changed; pass a JSON object with the arguments of {task.name}"
+                    raise PayloadInvalid(str(error), param="payload", hint=hint) from None
+        return request
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise if the schedule's handler or destination is unknown, or its payload is invalid."""

@@ -22,7 +22,7 @@ from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import tenants_text
-from redrive.errors import Conflict
+from redrive.errors import ConfigError, Conflict
 
 if TYPE_CHECKING:
     from redrive.ledger.records import DeliveryView
@@ -203,12 +203,18 @@ def correct(
 
     Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
     delivery's destination. For a message imported from a broker, PAYLOAD is the new body, and the headers are kept.
+    With --app, a task's arguments are checked against its parameters.
 
     Example: redrive correct dlv_01j9x6m2q8r4t7v0w3y5z8b1cd @fixed.json --reason 'amount was a string'
     """
     reason = _checked_reason(reason, dry_run=dry_run)
-    app = session.backend()
     dead_delivery = session.operations.show(delivery)
+    if dead_delivery.event_type is None:
+        try:
+            session.import_app()
+        except ConfigError as error:
+            session.out.warn(f"a task's arguments cannot be checked: {error.message}")
+    app = session.backend()
     is_message = dead_delivery.event_type is None and dead_delivery.content_type == MESSAGE_TYPE
     body: Any
     if is_message:
@@ -222,7 +228,7 @@ def correct(
         return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
 
     if dry_run:
-        if is_message:
+        if dead_delivery.event_type is None:
             check_change(submit)
         _preview_correction(session, dead_delivery, doubts_settled=doubts_settled)
         return 0
