@@ -186,7 +186,7 @@ def __getattr__(name: str) -> object:
 
 
 def __dir__() -> list[str]:
-    return __all__
+    return [name for name in __all__ if name not in _compat.RENAMED[__name__]]
 
 
 _compat.add_aliases(globals())

@@ -14,7 +14,7 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any, Final
 
-from redrive._renamed import RENAMED
+from redrive._renamed import RENAMED as RENAMED
 
 MOVED: Final[dict[str, str]] = {
     "redrive.accepting": "redrive.app",
@@ -339,6 +339,7 @@ def alias_member(owner: Any, old: str, new: str) -> None:
         owner._member_map_[old] = member
         return
     setattr(owner, old, _member_alias(vars(owner).get(new), new))
+    _hide_from_dir(owner, old)
     previous_hook = vars(owner).get("__init_subclass__")
 
     def share_override(subclass: Any, /, **options: Any) -> None:
@@ -353,6 +354,17 @@ def alias_member(owner: Any, old: str, new: str) -> None:
             previous_hook.__func__(subclass, **options)
 
     owner.__init_subclass__ = classmethod(share_override)
+
+
+def _hide_from_dir(owner: Any, name: str) -> None:
+    """Leave a member out of ``dir()`` of a class's instances, and so out of tab completion."""
+    previous_dir = vars(owner).get("__dir__")
+
+    def list_members(self: Any) -> list[str]:
+        members = previous_dir(self) if previous_dir else super(owner, self).__dir__()
+        return [member for member in members if member != name]
+
+    owner.__dir__ = list_members
 
 
 def _member_alias(member: Any, name: str) -> Any:

@@ -18,8 +18,10 @@ from unittest import mock
 
 import pytest
 
+import redrive
 from redrive._compat import alias_member
 from redrive._renamed import RENAMED
+from redrive.client import Client
 
 ROOT = Path(__file__).parents[2]
 SOURCES = sorted((ROOT / "src/redrive").rglob("*.py"))
@@ -105,6 +107,19 @@ def test_the_manual_examples_and_source_use_only_new_names() -> None:
         ]
         uses += [(file.name, name) for name in retired.intersection(re.findall(r"`(\w+)`", text))]
     assert not uses, str(uses)
+
+
+def test_old_names_work_but_are_not_listed() -> None:
+    app, client = redrive.Redrive(), Client("http://127.0.0.1", "token")
+    for owner, old, new in [
+        (app, "examine", "diagnose"),
+        (app, "tell", "publish_system_event"),
+        (client, "examine", "diagnose"),
+        (client.plans, "look", "preview"),
+        (redrive, "Rest", "BurstResult"),
+    ]:
+        assert getattr(owner, old) == getattr(owner, new)
+        assert {old, new}.intersection(dir(owner)) == {new}
 
 
 def test_a_module_that_imports_a_renamed_class_has_its_old_name() -> None:
