@@ -26,7 +26,15 @@ _WIDER_ATTRIBUTES = (
     "Child.column", "HoldSource.named", "HoldSource.key", "HoldSource.tenant", "HoldSource.holds", "Holds.object",
     "Holds.names", "RetentionPolicy.tenant", "RetentionPolicy.key",
 )  # fmt: skip
+_SAME_AS_ENQUEUE = {
+    "JobSpec.__init__ key": "the default, None, was always refused; a job without a key is now new, as in enqueue",
+    "JobSpec.__init__ tenant": "also takes an integer",
+    "EnqueueOptions.tenant": "also takes an integer",
+    **dict.fromkeys(("Redrive.enqueue_async **", "Producer.enqueue_async **"), "has the types of enqueue"),
+    "JobSpec.tenant": "annotated with a descriptor that still returns str",
+}
 ON_PURPOSE: dict[str, str] = {
+    **_SAME_AS_ENQUEUE,
     **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
     **dict.fromkeys(_WIDER_ATTRIBUTES, "has another type only if the policy uses an option added after 0.4.0"),
     "DestinationSettings.__init__ policy": "webhooks were given up after hours, and outlive a weekend now",
@@ -78,7 +86,7 @@ def test_released_python_and_cli_interfaces_are_unchanged() -> None:
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("path", PUBLIC_RECORDS, ids=lambda path: path.parent.name)
 def test_public_interfaces_of_releases_since_0_6_0_are_unchanged(path: Path) -> None:
-    assert changes_since(path.parent) == {}
+    assert changes_since(path.parent).keys() <= _SAME_AS_ENQUEUE.keys()
 
 
 @pytest.mark.slow
@@ -101,7 +109,7 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
     record.extract(record.commits()[version], tmp_path / "source")
     record.surface(tmp_path / "source", tmp_path, public_only=public_only)
     allowed = set() if public_only else {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES, "redrive tune --target"}
-    assert changes_since(tmp_path).keys() <= allowed
+    assert changes_since(tmp_path).keys() <= allowed | _SAME_AS_ENQUEUE.keys()
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_te
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
 from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import from_text, to_text
-from redrive.domain.values import check_label
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Forbidden, InvalidInput
 
 if TYPE_CHECKING:
@@ -126,6 +126,15 @@ Owner = Annotated[
     str,
     FieldFormat(NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
     field_doc("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
+]
+JobOwner = Annotated[
+    str,
+    FieldFormat(
+        {**NAME_SCHEMA, "type": ["string", "integer"]},
+        lambda value, param, caller: _parse_owner(tenant_name(value), param, caller),
+        lambda caller: _parse_owner(None, "tenant", caller),
+    ),
+    field_doc("Owning tenant. An integer means its decimal text. Defaults to the token's only tenant, or `default`."),
 ]
 DestinationOwner = Annotated[
     str,

@@ -469,7 +469,6 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
     options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata)
     fields = {
         "handler": spec.handler,
-        "key": _encode_key(spec.key),
         "destination": spec.destination,
         **_ordering_fields(spec.lock, spec.sequence, spec.on_dead),
         "priority": None if isinstance(spec.priority, UnsetPriority) else spec.priority,
@@ -477,7 +476,8 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "retry_on": options.retry_on,
         "metadata": options.metadata and json.loads(options.metadata),
     }
-    return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | {"payload": spec.payload}
+    nullable = {"key": _encode_key(spec.key), "payload": spec.payload}  # the server must see a null key to refuse it
+    return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | nullable
 
 
 def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead) -> dict[str, Any]:

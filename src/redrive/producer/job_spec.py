@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
-from typing import Any, Final, get_args
+from typing import TYPE_CHECKING, Any, Final, TypedDict, get_args
 
 from redrive.domain import identity, keyless
 from redrive.domain.actor import DEFAULT_TENANT
@@ -32,6 +32,41 @@ _NOT_HELD: Final = HoldReason.NONE
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
 
+if TYPE_CHECKING:
+
+    class _Tenant:
+        """Tells type checkers that a field accepts an integer, and holds its decimal text."""
+
+        def __get__(self, instance: object, owner: object) -> str: ...
+        def __set__(self, instance: object, value: str | int) -> None: ...
+
+else:
+    _Tenant = str | int
+
+
+class EnqueueOptions(TypedDict, total=False):
+    """The options of ``Redrive.enqueue`` that ``enqueue_async`` and ``Task.using`` also take."""
+
+    key: Key | Unique
+    tenant: str | int
+    scope: str | None
+    destination: str
+    delay: float | timedelta | str | None
+    at: datetime | None
+    priority: int
+    policy: Policy | None
+    connection: Any
+    if_pending: IfPending | None
+    debounce: float | timedelta | str | None
+    max_wait: float | timedelta | str | None
+    lock: OrderKey | None
+    sequence: OrderKey | None
+    on_dead: OnDead
+    pool: str | None
+    timeout: float | timedelta | str | None
+    retry_on: RetryOn | None
+    metadata: Mapping[str, Any] | None
+
 
 @dataclass(frozen=True, slots=True)
 class JobSpec:
@@ -40,8 +75,10 @@ class JobSpec:
     Attributes:
         handler: Name of the handler that runs the job.
         payload: JSON-serializable value passed to the handler.
-        key: Idempotency key, such as an order ID, unique per handler and tenant. Pass ``UNIQUE`` to skip deduplication.
-        tenant: Tenant that owns the job, used for fair scheduling, limits and access control.
+        key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each enqueue creates
+            a new job.
+        tenant: Tenant that owns the job, used for fair scheduling, limits and access control. An integer means its
+            decimal text.
         scope: Label for filtering deliveries within the tenant.
         destination: Service that the job calls, used for rate limits and the circuit breaker.
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
@@ -67,8 +104,8 @@ class JobSpec:
 
     handler: str
     payload: Any = None
-    key: Key | Unique = None
-    tenant: str = DEFAULT_TENANT
+    key: Key | Unique = UNIQUE
+    tenant: _Tenant = DEFAULT_TENANT  # type: ignore[assignment]
     scope: str | None = None
     destination: str = ""
     delay: float | timedelta | str | None = None

@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from operator import attrgetter
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
@@ -36,7 +36,7 @@ from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
-from redrive.producer.job_spec import JobSpec, prepare_job
+from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, to_jobs, to_publications
@@ -405,14 +405,16 @@ class Producer(ReportsWrongTypes):
         request = self._job_request(specs, allow_unknown, connection)
         return to_jobs(request.items, self._submit(request, connection))
 
-    async def enqueue_async(self, handler: str, payload: Any = None, **arguments: Any) -> Job:
+    async def enqueue_async(
+        self, handler: str, payload: Any = None, *, allow_unknown: bool = False, **arguments: Unpack[EnqueueOptions]
+    ) -> Job:
         """Enqueue a job without blocking the event loop.
 
         Takes the same arguments as :meth:`enqueue`. ``connection`` may be an async SQLAlchemy connection or session.
         """
-        connection = arguments.pop("connection", None)
-        allow_unknown = arguments.pop("allow_unknown", False)
-        spec = JobSpec(handler, payload, arguments.pop("key", UNIQUE), **arguments)
+        options: dict[str, Any] = {**arguments}
+        connection = options.pop("connection", None)
+        spec = JobSpec(handler, payload, **options)
         return (await self.enqueue_many_async([spec], connection=connection, allow_unknown=allow_unknown))[0]
 
     async def enqueue_many_async(

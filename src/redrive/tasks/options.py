@@ -2,40 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
-from datetime import datetime, timedelta
-from typing import Any, Final, TypedDict
+from collections.abc import Collection, Iterable
+from typing import Final
 
-from redrive.domain.identity import Key, Unique
-from redrive.domain.job_options import RetryOn
-from redrive.domain.ordering import OnDead, OrderKey
-from redrive.domain.pending import IfPending
-from redrive.domain.policy import Policy
-
-
-class EnqueueOptions(TypedDict, total=False):
-    """The options of ``Redrive.enqueue`` that apply to a task."""
-
-    key: Key | Unique
-    tenant: str
-    scope: str | None
-    destination: str
-    delay: float | timedelta | str | None
-    at: datetime | None
-    priority: int
-    policy: Policy | None
-    connection: Any
-    if_pending: IfPending | None
-    debounce: float | timedelta | str | None
-    max_wait: float | timedelta | str | None
-    lock: OrderKey | None
-    sequence: OrderKey | None
-    on_dead: OnDead
-    pool: str | None
-    timeout: float | timedelta | str | None
-    retry_on: RetryOn | None
-    metadata: Mapping[str, Any] | None
-
+from redrive.producer.job_spec import EnqueueOptions as EnqueueOptions
 
 _CELERY_ADVICE: Final = {
     "acks_late": "jobs are always acknowledged after they run",

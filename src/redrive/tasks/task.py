@@ -8,7 +8,6 @@ import functools
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack
 
-from redrive.domain.identity import UNIQUE
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput, PayloadInvalid
 from redrive.producer.job_spec import JobSpec
@@ -56,7 +55,7 @@ class Task(Generic[P, R]):
         self._app = app
         self._arguments = Arguments(function)
         self._returns = ReturnValue(self._arguments.return_type, results)
-        self._options: dict[str, Any] = {"key": UNIQUE}
+        self._options: dict[str, Any] = {}
         self.__signature__ = self._arguments.signature
 
     def __repr__(self) -> str:

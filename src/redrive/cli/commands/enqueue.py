@@ -101,7 +101,9 @@ def enqueue(
             metavar="JSON",
         ),
     ] = None,
-    unique: Annotated[bool, typer.Option("--unique", help="Skip deduplication and always create a new job")] = False,
+    unique: Annotated[
+        bool, typer.Option("--unique", help="Always create a new job (the default without a key)")
+    ] = False,
     scope: Scope = None,
     destination: Annotated[
         str,
@@ -171,8 +173,8 @@ def enqueue(
 ) -> int | None:
     """Enqueue a job.
 
-    Repeating a key with the same payload returns the original delivery. Repeating it with a different payload is an
-    error. The job uses its handler's retry policy, overridden by any retry options that you pass.
+    Without a key, each call creates a new job. Repeating a key with the same payload returns the original delivery, and
+    with a different payload is an error. The job uses its handler's retry policy, overridden by any retry options.
 
     Example: redrive enqueue send_receipt '{"order": 42}' --key order-42 --app shop.tasks:app
     """
@@ -230,9 +232,9 @@ def _read_job_key(
     session: CliSession, handler: str, key: list[str] | None, key_json: str | None, *, unique: bool
 ) -> Any:
     """Return the idempotency key that ``--key``, ``--key-json`` or ``--unique`` specifies."""
-    if sum((bool(key), key_json is not None, unique)) != 1:
+    if sum((bool(key), key_json is not None, unique)) > 1:
         raise InvalidInput(
-            "pass exactly one of --key, --key-json and --unique",
+            "pass at most one of --key, --key-json and --unique",
             param="key",
             hint="an idempotency key prevents duplicate jobs; --unique always creates a new job",
         )
