@@ -16,6 +16,8 @@ from redrive.cli.main import app
 ALL_RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
 RECORDS = [path for path in ALL_RECORDS if Version(path.parent.name) <= record.LAST_WITH_INTERNALS]
 PUBLIC_RECORDS = [path for path in ALL_RECORDS if path not in RECORDS]
+LAST_WITH_PUBLIC_PATHS = "13a99361abb8ed5cab709dd08c72af587ef6dd4a"
+"""Every module path up to this commit is public. Later modules are internal unless they are documented."""
 
 _NIGHT = "jobs were given up after half a minute, and outlive a night now"
 _WIDER_ARGUMENTS = (
@@ -112,19 +114,43 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
     assert changes_since(tmp_path).keys() <= allowed | _SAME_AS_ENQUEUE.keys()
 
 
+def git(*arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], cwd=record.ROOT, encoding="utf-8")
+
+
+def modules_of(commit: str) -> set[str]:
+    return {
+        file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        for file in git("ls-tree", "-r", "--name-only", f"{commit}:src").splitlines()
+        if file.endswith(".py") and not file.endswith("__main__.py")
+    }
+
+
+def frozen_modules(commit: str) -> set[str]:
+    """Return a build's module paths that must keep working. A path added later counts only if the manual names it."""
+    modules = modules_of(commit)
+    if git("merge-base", commit, LAST_WITH_PUBLIC_PATHS).strip() != LAST_WITH_PUBLIC_PATHS:  # an earlier build
+        return modules
+    names = git("grep", "-ohE", "redrive(\\.[A-Za-z0-9_]+)+", commit, "--", "README.md", "docs/*.md").split()
+    documented = {name.rsplit(".", depth)[0] for name in names for depth in range(name.count("."))}
+    return modules & (modules_of(LAST_WITH_PUBLIC_PATHS) | documented)
+
+
+@pytest.mark.slow
+def test_a_later_release_freezes_only_earlier_and_documented_module_paths() -> None:
+    assert frozen_modules(LAST_WITH_PUBLIC_PATHS) == modules_of(LAST_WITH_PUBLIC_PATHS)
+    frozen, internal = frozen_modules("HEAD"), modules_of("HEAD") - frozen_modules("HEAD")
+    assert {"redrive.cli.gates", "redrive.verbs.cancellation"} <= frozen
+    assert "redrive.verbs.scopes" in internal
+
+
 @pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("version", record.commits(since="0.6.0.dev0+1167db8"))
 @pytest.mark.full_except("0.6.0.dev0+1167db8")
 def test_django_api_and_every_released_module_path_still_exist(version: str, tmp_path: Path) -> None:
     """Runs with Django 6, without which some modules cannot be imported."""
-    listing = ["git", "ls-tree", "-r", "--name-only", f"{record.commits()[version]}:src"]
-    files = subprocess.check_output(listing, cwd=record.ROOT, text=True).splitlines()
-    modules = [
-        file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-        for file in files
-        if file.endswith(".py") and not file.endswith("__main__.py")
-    ]
+    modules = sorted(frozen_modules(record.commits()[version]))
     assert "redrive.contrib.django.backend.calls" in modules
     python = scenarios.django6_python()
     if (recording := record.HERE / version / "django" / "library.pyi").exists():
