@@ -16,9 +16,9 @@ import json
 import re
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import griffe
 import typer
@@ -68,7 +68,7 @@ INTERNAL = {
     "Destinations": "disable_automatically disable_gone reconcile record_probe",
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
-    "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result",
+    "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result naming",
     "Redrive": "accept confirms correction hurry is_sandboxed job_handlers known_schedules place"
     " attributed_to publish_system_event random signing",
     "Releases": "run step",
@@ -78,6 +78,26 @@ INTERNAL = {
     "WorkerSettings": "for_threads recycles runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""
+TOPICS = {
+    "client": r"client\.",
+    "testing": r"testing\.",
+    "integrations": r"(contrib|console|portal|api|receiver)\.",
+    "errors": r"errors\.",
+    "verbs": r"verbs\.",
+    "sweeps": r"cleanup\.|runtime\.sweep_handlers",
+    "webhooks": r"(webhooks|endpoints)\.|runtime\.webhook_registry|.*\.(publish\w*|endpoints|Publication)$",
+    "jobs": r"tasks\.|producer\.(?!producer)|worker\.(?!settings)|scheduling\.|operations\.(batches|results)"
+    r"|runtime\.(\w+_)?registry|domain\.(policy|identity|outcome|results|schedule|signals|timing)"
+    r"|ledger\.tables\.batches|.*\.enqueue\w*$",
+    "replays": r"recovery\.|ledger\.tables\.redrives|domain\.recovery",
+    "administration": r"(auth|erasure|adoption)\.|operations\.audit|domain\.actor"
+    r"|ledger\.(integrity|tables\.retention)",
+    "application": r"(app|producer|runtime|worker|bridge)\.",
+    "operations": "",
+}
+"""The pages in docs/reference/python. An object is on the first one whose pattern matches its path in the package."""
+EXTRA_TYPES = ("redrive.domain.actor.Actor", "redrive.domain.actor.Role")
+"""Classes that the guides import, but that no signature names."""
 TABLES = {
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
@@ -305,37 +325,126 @@ def command(path: str, item: Any) -> Iterator[str]:
 # Python API.
 
 
-def python_api() -> Iterator[str]:
-    """Describe the exports, the management APIs, and the types that their signatures name."""
+class Entry(NamedTuple):
+    """A section of the Python reference."""
+
+    title: str
+    topic: str
+    blocks: list[str]
+    owner: str | None = None
+    """The title of a method's class."""
+
+    @property
+    def anchor(self) -> str:
+        """The anchor that the section's heading gets."""
+        return re.sub(r"[^\w -]", "", self.title).lower().replace(" ", "-")
+
+
+def topic_of(item: Any) -> str:
+    """Return the page that describes a class, function or constant."""
+    path = item.canonical_path.removeprefix("redrive.")
+    return next(topic for topic, pattern in TOPICS.items() if re.match(pattern, path))
+
+
+@functools.cache
+def python_entries() -> list[Entry]:
+    """Describe the exports, the management APIs, and the types that their signatures lead to."""
     listed: dict[str, Any] = {}
+    entries: list[Entry] = []
+
+    def add(title: str, item: Any, *, constructor: bool = True) -> None:
+        listed[item.canonical_path] = item
+        entries.append(Entry(title, topic_of(item), list(definition(item, constructor=constructor))))
+        for method in sorted(public(item), key=lambda member: member.name) if item.is_class else ():
+            if method.is_function:
+                topic = topic_of(method if item.name == "Redrive" else item)
+                blocks = list(definition(method))
+                if item.name == "Client" and topic_of(method) == "verbs":
+                    blocks = [f"See [`Redrive.{method.name}`](verbs.md#redrive{method.name})."]
+                entries.append(Entry(f"{title.removeprefix('redrive.')}.{method.name}", topic, blocks, title))
+
     for package in PACKAGES:
         module = source()[package]
-        yield f"## Package {package}"
         for name in sorted(module.exports or module.imports, key=lambda name: (name != "Redrive", name)):
-            listed[module[name].canonical_path] = module[name]
-            yield from definition(f"{package}.{name}", module[name])
-    yield "## Management APIs"
-    app = source()["redrive.app.Redrive"]
-    members = {**app.members, "hooks": app.all_members["hooks"]}
-    services = {name: member.annotation for name, member in members.items() if "property" in member.labels}
-    for name, hint in sorted({**services, "endpoints": app["endpoints"].returns}.items()):
+            add(f"{package}.{name}", module[name])
+    for title, cls in services("app", source()["redrive.app.Redrive"], listed):
+        add(title, cls, constructor=False)
+    for cls in sorted(value_types(listed), key=lambda cls: cls.name):
+        module_path = cls.canonical_path.rpartition(".")[0]
+        entries.append(Entry(cls.name, topic_of(cls), [description(cls), f"Defined in `{module_path}`.", fields(cls)]))
+    return entries
+
+
+def services(title: str, owner: Any, listed: Container[str]) -> Iterator[tuple[str, Any]]:
+    """Yield the attribute path and class of each API that a class's properties lead to, unless it is listed by then."""
+    for member in sorted(public(owner), key=lambda member: member.name):
+        is_service = "property" in member.labels and member.name != "ledger"
+        hint = member.returns if member.name == "endpoints" else member.annotation if is_service else None
         for cls in named_types([hint]):
             if cls.canonical_path not in listed:
-                listed[cls.canonical_path] = cls
-                yield from definition(f"app.{name}", cls, constructor=False)
-    yield "## Argument and result types"
-    methods = [method for cls in listed.values() if cls.is_class for method in public(cls) if method.is_function]
-    hints = [
-        hint
-        for method in methods
-        for hint in (method.returns, *(parameter.annotation for parameter in method.parameters))
-    ]
-    records = [cls for cls in listed.values() if cls.is_class and "dataclass" in cls.labels]
-    hints += [attribute.annotation for cls in records for attribute in public(cls) if attribute.is_attribute]
-    for name, path in sorted({(cls.name, cls.canonical_path) for cls in named_types(hints)}):
-        if path not in listed:
-            yield from (f"### {name}", description(source()[path]), f"Defined in `{path.rpartition('.')[0]}`.")
-            yield fields(source()[path])
+                yield f"{title}.{member.name}", cls
+                yield from services(f"{title}.{member.name}", cls, listed)
+
+
+def value_types(listed: dict[str, Any]) -> list[Any]:
+    """Return the other classes that the listed classes take or return, and the types of those classes' fields."""
+    owners = [cls for cls in listed.values() if cls.is_class]
+    methods = [method for cls in owners for method in public(cls) if method.is_function]
+    hints = [hint for method in methods for hint in (method.returns, *(item.annotation for item in method.parameters))]
+    pending = [*owners, *named_types(hints), *(source()[path] for path in EXTRA_TYPES)]
+    types: dict[str, Any] = {}
+    while pending:
+        cls = pending.pop()
+        if types.setdefault(cls.canonical_path, cls) is cls and is_record(cls):
+            field_types = named_types(member.annotation for member in public(cls) if member.is_attribute)
+            pending += [field_type for field_type in field_types if field_type.canonical_path not in types]
+    return [cls for path, cls in types.items() if path not in listed and cls.name[0] != "_"]
+
+
+def is_record(cls: Any) -> bool:
+    """Return whether a class is a dataclass or a named tuple."""
+    return "dataclass" in cls.labels or "NamedTuple" in map(str, cls.bases)
+
+
+def python_topic(topic: str) -> Iterator[str]:
+    """Describe the objects of one topic."""
+    titles, anchors = set(), set()
+    for entry in python_entries():
+        if entry.topic == topic:
+            if entry.anchor in anchors:  # a class that is named like a method, such as Task
+                yield f'<a id="{entry.anchor}-class"></a>'
+            yield f"{'###' if entry.owner in titles else '##'} `{entry.title}`"
+            yield from entry.blocks
+            titles.add(entry.title)
+            anchors.add(entry.anchor)
+
+
+def python_index() -> Iterator[str]:
+    """Link to every section. Each link has that section's anchor too, because earlier manuals had only this page."""
+    groups: dict[str, dict[str, list[str]]] = {}
+    first_topics: dict[str, str] = {}
+    for entry in python_entries():
+        owner = entry.owner or entry.title
+        package = owner.rpartition(".")[0]
+        group = (
+            f"Package {package}"
+            if package in PACKAGES
+            else "Management APIs"
+            if package
+            else "Argument and result types"
+        )
+        suffix = "-class" if first_topics.get(entry.anchor) == entry.topic else ""
+        target = "" if entry.anchor in first_topics else f'<a id="{entry.anchor}"></a>'
+        first_topics.setdefault(entry.anchor, entry.topic)
+        label = entry.title.rpartition(".")[2] if entry.owner else entry.title
+        link = f"{target}[`{label}`](python/{entry.topic}.md#{entry.anchor}{suffix})"
+        groups.setdefault(group, {}).setdefault(owner, []).append(link)
+    for group, owners in groups.items():
+        yield f"## {group}"
+        yield "\n".join(
+            f"- {link}" + ":" * bool(methods) + ",".join(f"\n  {method}" for method in methods)
+            for link, *methods in owners.values()
+        )
 
 
 def named_types(hints: Iterable[Any]) -> Iterator[Any]:
@@ -368,6 +477,8 @@ def default_value(expression: Any, hint: Any, owner: Any) -> Any:
 
 def literal(value: Any, *, duration: bool = False) -> str:
     """Format a value as a caller would write it. With ``duration``, an integer is a number of microseconds."""
+    if value is ...:
+        return "..."
     if isinstance(value, Policy):
         names = [
             name for name in inspect.signature(Policy).parameters if getattr(value, name) != getattr(Policy(), name)
@@ -377,7 +488,7 @@ def literal(value: Any, *, duration: bool = False) -> str:
     if isinstance(value, enum.Enum):
         return f"{type(value).__name__}.{value.name}"
     if isinstance(value, ReplayLimit):
-        return f"Ceiling({literal(value.deliveries)}, {literal(value.rate)})"
+        return f"ReplayLimit({literal(value.deliveries)}, {literal(value.rate)})"
     if isinstance(value, Rate):
         return f'Rate.parse("{value}")'
     if isinstance(value, int) and duration:
@@ -403,7 +514,7 @@ def fields(cls: Any) -> str:
         text = " ".join((described.get(member.name) or description(member)).split())
         is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
         if member.is_attribute and (text or (is_field and member.name not in arguments)):
-            hint = f": {member.annotation}" if member.annotation else ""
+            hint = f": {member.annotation}".replace("_Tenant", "str | int") if member.annotation else ""
             has_default = (
                 member.value and is_field and member.name not in declared and not str(member.value).startswith("field(")
             )
@@ -415,9 +526,8 @@ def fields(cls: Any) -> str:
     return "\n".join(lines)
 
 
-def definition(title: str, item: Any, *, constructor: bool = True, level: int = 3) -> Iterator[str]:
+def definition(item: Any, *, constructor: bool = True) -> Iterator[str]:
     """Describe a class, function or constant."""
-    yield f"{'#' * level} `{title}`"
     function = item.members.get("__init__") if item.is_class else item
     if constructor and function is not None and function.is_function and function.lineno:  # 0 if generated
         for parameter in function.parameters:
@@ -440,9 +550,6 @@ def definition(title: str, item: Any, *, constructor: bool = True, level: int = 
     yield from (
         f"**{admonition.kind.title()}:** {prose(admonition.contents)}" for admonition in sections(item, "admonition")
     )
-    for method in sorted(public(item), key=lambda member: member.name) if item.is_class else ():
-        if method.is_function:
-            yield from definition(f"{title.removeprefix('redrive.')}.{method.name}", method, level=4)
 
 
 # Pages.

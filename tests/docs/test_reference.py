@@ -19,17 +19,39 @@ from redrive.domain.outcome import Category, OutcomeKind
 from redrive.errors import RedriveError
 
 
+def python_reference() -> str:
+    return "".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs/reference/python").glob("*.md"))
+
+
 @pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
 def test_every_exported_name_is_in_the_python_api_reference(package: str) -> None:
+    pages = python_reference()
     for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
-        assert section("reference/python-api.md", f"`{package}.{name}`").strip()
+        assert f"# `{package}.{name}`\n" in pages
 
 
-def test_the_python_reference_shows_default_values_and_omits_internal_methods() -> None:
-    page = (ROOT / "docs/reference/python-api.md").read_text(encoding="utf-8")
-    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
-    assert '= "2d"' in section("reference/python-api.md", "`redrive.Policy`")
-    assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
+def test_the_python_reference_shows_default_values_and_omits_internal_methods_and_old_names() -> None:
+    pages = python_reference()
+    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", pages)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
+    assert '= "2d"' in section("reference/python/jobs.md", "`redrive.Policy`")
+    assert not re.findall(r"`Redrive\.(accept|tell|hurry|examine)`|\bCeiling\(", pages)
+    assert "`DESTINATION = 2`" in section("reference/python/operations.md", "`GateKind`")
+
+
+def test_the_python_reference_describes_every_method_that_the_manual_names() -> None:
+    pages = python_reference()
+    services = set(re.findall(r"^## `(app\.[\w.]+)`", pages, re.MULTILINE))
+    assert {"app.operations.pausing", "app.operations.hangs", "app.batches", "app.results"} <= services
+    manual = "".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md"))
+    for name in set(re.findall(r"\bapp(?:\.[a-z_]+){2,}", manual)):
+        if name.rpartition(".")[0] in services:
+            assert f"# `{name}`\n" in pages
+
+
+def test_the_python_index_keeps_the_anchors_of_the_single_page() -> None:
+    index = (ROOT / "docs/reference/python-api.md").read_text(encoding="utf-8")
+    for anchor, page in [("redriveenqueue", "jobs"), ("appdestinations", "webhooks"), ("tenantview", "sweeps")]:
+        assert re.search(rf'<a id="{anchor}"></a>\[\S+\]\(python/{page}.md#{anchor}\)', index)
 
 
 def test_cli_reference_lists_every_command_and_option() -> None:
