@@ -22,7 +22,7 @@ def reader(tmp_path: Path) -> Iterator[Walkthrough]:
         yield reader
 
 
-@pytest.mark.parametrize("page", ["jobs/tasks", "operate/limits", "sweeps/holds", "sweeps/running"])
+@pytest.mark.parametrize("page", ["jobs/tasks", "operate/limits", "operate/python", "sweeps/holds", "sweeps/running"])
 def test_guide_prints_the_output_that_it_shows(reader: Walkthrough, page: str) -> None:
     reader.follow(page)
 
