@@ -37,8 +37,11 @@ RELEASED_NAMES: Final = {
 INTERNAL_MODULES: Final = (
     "redrive.api.route",
     "redrive.cleanup.cleaner",
+    "redrive.cleanup.deletion.cleaner",
     "redrive.cleanup.graph",
+    "redrive.cleanup.catalog.graph",
     "redrive.cleanup.target",
+    "redrive.cleanup.selection.target",
     "redrive.cleanup.upkeep",
     "redrive.client.http",
     "redrive.console.",
