@@ -130,7 +130,7 @@ Owner = Annotated[
 JobOwner = Annotated[
     str,
     FieldFormat(
-        {**NAME_SCHEMA, "type": ["string", "integer"]},
+        {"oneOf": [NAME_SCHEMA, {"type": "integer"}]},
         lambda value, param, caller: _parse_owner(tenant_name(value), param, caller),
         lambda caller: _parse_owner(None, "tenant", caller),
     ),

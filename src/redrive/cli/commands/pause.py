@@ -81,7 +81,7 @@ def pause(
     if subject is not None:
         from redrive.cli.commands import delivery, release
 
-        if pauses.is_delivery(context, subject, {**options, "duration": lasts, "age": stop_age, "replace": replace}):
+        if pauses.is_delivery(context, subject, {**options, "for": lasts, "age": stop_age, "replace": replace}):
             return delivery.hold(session, subject, reason, wait or "0s")
         refuse_options("a replay ID", {"wait": wait})
         return release.halt(session, reason, subject)
