@@ -56,6 +56,7 @@ def ways(tmp_path, monkeypatch):
         token, _ = app.tokens.create("ada", Role.ADMIN)
 
         def post(**options):
+            options.setdefault("unique", "key" not in options)  # JSON cannot tell an omitted key from an undefined one
             body, headers = {"jobs": [{"handler": "mail", **options}]}, {"Authorization": f"Bearer {token}"}
             with urllib3.PoolManager() as pool:
                 response = pool.request("POST", f"{server.address}/api/v1/jobs", json=body, headers=headers)

@@ -476,7 +476,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "retry_on": options.retry_on,
         "metadata": options.metadata and json.loads(options.metadata),
     }
-    nullable = {"key": _encode_key(spec.key), "payload": spec.payload}  # the server must see a null key to refuse it
+    nullable = {"key": _encode_key(spec.key), "payload": spec.payload}
     return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | nullable
 
 

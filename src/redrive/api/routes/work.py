@@ -48,11 +48,14 @@ KEY_FORMAT: Final = FieldFormat(
     },
     lambda value, param, caller: read_key(value, param),
 )
-_KEY_TEXT: Final = (
-    'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
-    '`5` and `"5"` are different keys.'
-)
-JsonKey = Annotated[Any, KEY_FORMAT, field_doc(f"{_KEY_TEXT} Required unless `unique` is true.")]
+JsonKey = Annotated[
+    Any,
+    KEY_FORMAT,
+    field_doc(
+        'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
+        '`5` and `"5"` are different keys. Required unless `unique` is true.'
+    ),
+]
 Time = Annotated[
     str | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: read_duration(value, param)),
@@ -237,8 +240,8 @@ class NewJob:
     """A job for a handler."""
 
     handler: str
-    key: Annotated[JsonKey, field_doc(f"{_KEY_TEXT} Omit it to always create a new job.")] = UNIQUE
-    unique: Annotated[bool, field_doc("Always create a new job, which is the default without `key`.")] = False
+    key: JsonKey = None
+    unique: Annotated[bool, field_doc("Skip deduplication and always create a new job.")] = False
     payload: Any = None
     tenant: JobOwner
     scope: str | None = None
@@ -296,7 +299,7 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
         app._require_message_permission(caller.actor, job.handler, job.payload)
         handler = app.job_handlers.get(job.handler)
         policy = None if job.policy is None else job.policy.applied_to(JOBS if handler is None else handler.policy)
-        key = UNIQUE if job.key is UNIQUE else _idempotency_key(job.key, job.unique, "key")
+        key = _idempotency_key(job.key, job.unique, "key")
         other_fields = (job.tenant, job.scope, job.destination, job.delay, job.at, job.priority)
         return JobSpec(
             job.handler,
