@@ -62,12 +62,21 @@ def order_fields(view: DeliveryView | DeadLetterView) -> list[tuple[str, str]]:
 
 
 def print_filled_columns(
-    session: CliSession, headers: Sequence[str], rows: Sequence[Sequence[Cell]], *, right: Sequence[str] = ()
+    session: CliSession,
+    headers: Sequence[str],
+    rows: Sequence[Sequence[Cell]],
+    *,
+    right: Sequence[str] = (),
+    omit_if_zero: Sequence[str] = (),
 ) -> None:
-    """Print a table without the columns that are empty in every row. A pipe gets all, for scripts that count them."""
-    kept = [
-        index
-        for index in range(len(headers))
-        if session.out.is_piped or any(str(row[index]) not in _EMPTY_CELLS for row in rows)
-    ]
+    """Print a table without the columns that are empty in every row. A pipe gets all, for scripts that count them.
+
+    In the columns named by ``omit_if_zero``, a count of 0 is also empty.
+    """
+
+    def is_filled(index: int) -> bool:
+        empty_cells = (*_EMPTY_CELLS, "0") if headers[index] in omit_if_zero else _EMPTY_CELLS
+        return any(str(row[index]) not in empty_cells for row in rows)
+
+    kept = [index for index in range(len(headers)) if session.out.is_piped or is_filled(index)]
     session.out.table([headers[index] for index in kept], [[row[index] for index in kept] for row in rows], right=right)

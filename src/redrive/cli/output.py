@@ -54,10 +54,6 @@ TERMINAL_HEADINGS: Final = {
     "ENDED AS": "FINAL STATE",
     "FOR EXAMPLE": "SAMPLE",
     "GATE": "SCOPE",
-    "GO AGAIN": "TO REPLAY",
-    "IN DOUBT": "POSSIBLE EFFECT",
-    "LEFT OUT": "EXCLUDED",
-    "MATCH": "MATCHING",
     "PLACES USED NOW": "CONCURRENCY USED",
     "TOOK": "DURATION",
     "WHAT CONTRADICTS WHAT": "INCONSISTENCY",
@@ -202,15 +198,25 @@ class Output:
         trailer = "".join(f", {json.dumps(key)}: {json.dumps(value)}" for key, value in (after or {}).items())
         self._write(("" if is_first else "\n") + f"]{trailer}}}\n")
 
-    def table(self, head: Sequence[str], rows: Iterable[Sequence[Cell]], *, right: Sequence[str] = ()) -> None:
-        """Print a table. Piped output has one line per row, without truncation or colour."""
+    def table(
+        self,
+        head: Sequence[str],
+        rows: Iterable[Sequence[Cell]],
+        *,
+        right: Sequence[str] = (),
+        max_width: int = sys.maxsize,
+    ) -> None:
+        """Print a table. Piped output has one line per row, without truncation or colour.
+
+        In piped output, a cell that is longer than ``max_width`` shifts its own row instead of widening the column.
+        """
         if hint_columns := {column for column, name in enumerate(head) if name in _HINT_COLUMNS}:
             rows = (
                 [self._complete_cell(cell) if column in hint_columns else cell for column, cell in enumerate(row)]
                 for row in rows
             )
         if not self.out.is_terminal:
-            self._write_plain_table([list(head), *([_flatten_cell(cell) for cell in row] for row in rows)])
+            self._write_plain_table([list(head), *([_flatten_cell(cell) for cell in row] for row in rows)], max_width)
             return
         rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
         for name in head:
@@ -265,8 +271,8 @@ class Output:
         text = escape_controls(shown if shown is not None else word)
         return Text(f"{icon} {text}" if self.out.is_terminal else text, style=style)
 
-    def _write_plain_table(self, rows: list[list[str]]) -> None:
-        widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))] if rows else []
+    def _write_plain_table(self, rows: list[list[str]], max_width: int = sys.maxsize) -> None:
+        widths = [max(len(cell) for cell in column if len(cell) <= max_width) for column in zip(*rows, strict=True)]
         for row in rows:
             cells = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
             self._write("  ".join(cells).rstrip() + "\n")

@@ -13,7 +13,7 @@ from redrive.domain.actor import Role
 from redrive.domain.handlers import is_http_job
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState, trend_label
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.situation import DestinationSummary
 from redrive.ledger.limits.pauses import gate_of
@@ -25,7 +25,7 @@ _BADGES: Final = {
     FailureState.FAILING: Badge("dead", "bad", "failing"),
     FailureState.STUCK: Badge("halt", "bad", "stuck"),
     FailureState.RECOVERED: Badge("ok", "ok", FailureState.RECOVERED.label),
-    FailureState.INACTIVE: Badge("off", "off", "inactive"),
+    FailureState.INACTIVE: Badge("off", "off", FailureState.INACTIVE.label),
     FailureState.RETRYING: Badge("retry", "off", "retrying"),
 }
 _CHECK_HINTS: Final[Mapping[str, str]] = {
@@ -49,6 +49,7 @@ class FailureRow(NamedTuple):
     hint: str
     """The receiver setting to check, if the cause suggests one."""
     bars: Sequence[tuple[str, str]]
+    trend: str | None
     pause_url: str | None
     pause_reason: str
     resume_url: str | None
@@ -96,6 +97,7 @@ def build_row(visit: UserContext, group: FailureGroup) -> FailureRow:
         recovery_note=_recovery_note(group),
         hint=hint and f"Check the receiver{hint}",
         bars=stacked_bars([(0, count) for count in group.series]),
+        trend=trend_label(group),
         pause_url=visit.href(f"{page}/pause", tenant=tenant)
         if may_pause and not (group.paused or group.is_imported)
         else None,

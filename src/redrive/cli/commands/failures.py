@@ -8,12 +8,13 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import command
+from redrive.cli.delivery_rows import print_filled_columns
 from redrive.cli.explain import failure_backlog, failure_caveats, failure_state
 from redrive.cli.health_output import blocker_rows, read_health
 from redrive.cli.output import OutputMode, format_ago, format_time
 from redrive.cli.session import CliSession
 from redrive.domain.error_text import missing_message_hint
-from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
+from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState, trend_label
 
 FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Count only this tenant's deliveries", metavar="NAME")]
@@ -77,21 +78,25 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
             *(f"{count:,}{'+' * group.more}" for count in (group.waiting, group.dead, group.tenant_count)),
             format_ago(group.first_seen_at, report.now_at),
             format_ago(group.last_seen_at, report.now_at),
-            group.trend,
+            trend_label(group) or "-",
         )
         for group in report.groups
     ]
     head = ("ID", "STATE", "FAILURE", "WAITING", "DEAD", "TENANTS", "FIRST SEEN", "LAST SEEN", "TREND")
-    session.out.table(head, rows, right=("WAITING", "DEAD", "TENANTS"))
+    print_filled_columns(session, head, rows, right=("WAITING", "DEAD", "TENANTS"), omit_if_zero=("WAITING", "DEAD"))
+    first = report.groups[0]
     tenant_option = "" if session.selected_tenant is None else f" --tenant {shlex.quote(session.selected_tenant)}"
-    session.out.note(f"for details and next steps, run: redrive failures {report.groups[0].id}{tenant_option}")
+    session.out.note(f"for details, run: redrive failures {first.id}{tenant_option}")
+    if first.dead or first.can_recover:
+        condition = "the cause seems fixed; to recover" if first.can_recover else "after fixing the cause"
+        session.out.note(f"{condition}, run: redrive recover {first.id}{tenant_option}")
 
 
 def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
     """Return the (label, text) rows of one group, ending with the commands to run next."""
     tenants = ", ".join(f"{tenant.tenant} ({tenant.count:,})" for tenant in group.top_tenants)
     unlisted = group.tenant_count - len(group.top_tenants)
-    series = " ".join(map(str, group.series))
+    trend, series = trend_label(group), " ".join(map(str, group.series))
     is_stuck = group.state is FailureState.STUCK
     can_pause = not (is_stuck or group.is_imported)
     rows = {
@@ -106,7 +111,7 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
         "last seen": None if is_stuck else format_time(group.last_seen_at, now),
         "last success": None if group.succeeded_at is None else format_time(group.succeeded_at, now),
         "test passed": None if group.tested_at is None else format_time(group.tested_at, now),
-        "trend": series and f"{group.trend}; newly failed per 5 minutes: {series}",
+        "trend": trend and f"{trend}; newly failed per 5 minutes: {series}",
         "example": group.example,
         "explain": f"redrive why --tenant {shlex.quote(group.name)}" if is_stuck else None,
         "recover" if group.can_recover else "after the fix": group.recover_command,

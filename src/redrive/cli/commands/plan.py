@@ -9,7 +9,6 @@ import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.redrive_output import (
-    COUNTS,
     EXCLUSION_LABELS,
     PACING,
     SELECTION,
@@ -28,6 +27,7 @@ from redrive.cli.commands.redrive_output import (
     show_sample,
     target_text,
 )
+from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.filters import After
 from redrive.cli.output import format_time, format_utc, plural
 from redrive.cli.session import CliSession
@@ -57,7 +57,7 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_preview(session, preview, replay_pacing)
+        show_preview(session, preview, replay_pacing, handler=selected.filter.handler)
         show_sample(session, preview.sample, to=preview.to)
     if reason is None:
         if session.out.is_table:
@@ -108,7 +108,7 @@ def list_(
         for view in replays
     ]
     count_headers = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
-    session.out.table(("ID", "STATE", *count_headers, "BY", "WHY", "CREATED"), rows, right=COUNTS)
+    session.out.table(("ID", "STATE", *count_headers, "BY", "WHY", "CREATED"), rows, right=count_headers)
     return 0
 
 
@@ -119,22 +119,15 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         session.out.document(replay_json(session, view))
         return 0
     output, now, preview = session.out, session.now(), view.shown
-    names = session.operations.destination_names()
     output.line(format_replay(view, now), style="bold")
-    rows = [
-        (
-            names.get(group_row["destination"], group_row["destination"]) or "-",
-            group_row["category"],
-            *(f"{group_row[key]:,}" if group_row[key] else "·" for key in ("matches", "left_out", "again", "in_doubt")),
-        )
-        for group_row in preview["groups"]
-    ]
     wording = plan_wording(view.selection)
     if view.creates_deliveries and view.target_queue is None:
         is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
         show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
-        output.table(("DESTINATION", wording.category_header, *COUNTS), rows, right=COUNTS)
+        groups, eligible = preview["groups"], preview.get("destinations", ())
+        subjects = subject_names(session, groups, eligible, view.selection.get("handler"))
+        print_groups(session, groups, subjects, wording.category_header)
         show_sample(session, preview["sample"], view.created_at, to=view.target_queue)
     time_range = [
         utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -9,17 +10,27 @@ import typer
 
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
+from redrive.cli.commands.redrive_output import (
+    PACING,
+    SELECTION,
+    Mended,
+    format_replay,
+    is_interactive,
+    show_preview,
+    show_tenants,
+)
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.filters import SCOPE_HINT
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.domain.gates import Rate
-from redrive.domain.text import tenants_text
+from redrive.domain.release import ReplayState
+from redrive.errors import RedriveError
 from redrive.verbs.selection import select_recovery
 
 if TYPE_CHECKING:
+    from redrive.ledger.tables.redrives import RedriveView
     from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 Subjects = Annotated[
@@ -78,7 +89,7 @@ def recover(
         check_reason(reason)
     preview = recoveries.preview(selection, **arguments)
     if output.is_table:
-        _print_preview(session, preview)
+        _print_preview(session, preview, selection.filter.handler)
     if dry_run and preview.refusal is not None:
         backend = session.backend()
         check_change(lambda: backend.recoveries.start(selection, reason=PLACEHOLDER_REASON, seen=preview, **arguments))
@@ -93,10 +104,10 @@ def recover(
             output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
         return 5 if (reason is not None or dry_run) and not preview.has_effect and preview.left_out else 0
     if preview.refusal is None:  # otherwise the call below raises the refusal
-        output.confirm(f"retry {preview.retry.count:,} and replay {preview.replay.selected:,}?", yes=yes)
+        output.confirm(_question(preview), yes=yes)
     result = recoveries.start(selection, reason=reason, seen=preview, **arguments)
     if output.is_table:
-        _print_result(session, result)
+        _print_result(session, preview, result)
     else:
         output.document({**result.as_dict(), "preview": False})
     if result.replay is not None and result.replay.awaits_approval:
@@ -104,7 +115,17 @@ def recover(
     return 5 if result.left_out or result.newly_dead else 0
 
 
-def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
+def _question(preview: RecoveryPreview) -> str:
+    """Ask for confirmation of the actions that apply."""
+    actions = []
+    if preview.retry.count:
+        actions.append(f"retry {plural(preview.retry.count, 'waiting delivery')}")
+    if preview.replay.selected:
+        actions.append(f"replay {plural(preview.replay.selected, 'dead letter')}")
+    return f"{' and '.join(actions) or 'recover'}?"
+
+
+def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str | None) -> None:
     from redrive.recovery.plans import Pacing
 
     output, retry, when = session.out, preview.retry, partial(format_time, now=session.now())
@@ -115,16 +136,18 @@ def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
         )
         output.line(verbatim(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}"))
     pace = "" if retry.last_due_at is None else f" at {retry.rate}; the last is due {when(retry.last_due_at)}"
-    output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
+    if retry.count or retry.skipped:
+        output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
     if retry.count:
-        output.line(tenants_text(retry.tenants))
+        show_tenants(session, retry.tenants)
     for count, explanation in retry.skips():
         output.note(f"skipped {count:,}: {explanation}")
     for text in (*retry.warnings(), *retry.notes()):
         output.note(text)
     if preview.breakers and not retry.breakers:
         output.note("an open circuit breaker will send one trial delivery now")
-    show_preview(session, preview.replay, Pacing(Rate.parse(str(retry.rate))))
+    if preview.replay.groups or preview.replay.left_out:
+        show_preview(session, preview.replay, Pacing(Rate.parse(str(retry.rate))), handler=handler)
     if preview.refusal is not None:
         output.warn(f"the recovery would be refused: {preview.refusal}")
         if retry.count:
@@ -133,19 +156,33 @@ def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
         output.note("the replay needs a second person's approval; the retries do not wait for it")
 
 
-def _print_result(session: CliSession, result: RecoveryReport) -> None:
+def _print_result(session: CliSession, preview: RecoveryPreview, result: RecoveryReport) -> None:
     output, replay = session.out, result.replay
     for label in result.lifted:
         output.line(f"resumed {label}")
-    output.line(f"rescheduled {plural(result.retried, 'waiting delivery')}", style="bold")
+    if result.breakers:
+        output.line(f"{plural(len(result.breakers), 'open circuit breaker')} will send a trial delivery")
+    if result.retried or preview.retry.count:
+        output.line(f"rescheduled {plural(result.retried, 'waiting delivery')}", style="bold")
     if replay is not None:
-        output.line(format_replay(replay, session.now()), style="bold")
-        if replay.awaits_approval:
-            output.note(
-                f"an approver other than {replay.author} must run: redrive replay approve {replay.id} --reason ..."
-            )
-            output.note(f"then start it: redrive replay start {replay.id}")
-        else:
-            output.note(f"to follow the replay, run: redrive replay watch {replay.id}")
+        _print_replay(session, replay)
     if result.newly_dead:
         output.note(f"{result.newly_dead:,} more were dead-lettered after the preview; run the command again for them")
+
+
+def _print_replay(session: CliSession, replay: RedriveView) -> None:
+    """Print the state of the recovery's replay, and the next step."""
+    output = session.out
+    if replay.state is ReplayState.RELEASING:
+        summary = f"{replay.id}: started a replay of {plural(replay.selected, 'delivery')} at {replay.pace}"
+    else:
+        summary = format_replay(replay, session.now())
+    output.line(summary, style="bold")
+    if replay.awaits_approval:
+        output.note(f"an approver other than {replay.author} must run: redrive replay approve {replay.id} --reason ...")
+        output.note(f"then start it: redrive replay start {replay.id}")
+        return
+    with suppress(RedriveError):  # the recovery has started, so a failed query must not change the exit code
+        for obstacle in session.backend().releases.obstacles(replay.id):
+            output.note(obstacle.text)
+    output.note(f"to follow the replay, run: redrive replay watch {replay.id}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -13,7 +13,8 @@ import typer
 from redrive.cli.bulk import read_ids
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
-from redrive.cli.output import format_ago, format_time, format_utc, plural, verbatim
+from redrive.cli.commands.replay_groups import print_groups, subject_names
+from redrive.cli.output import format_time, format_utc, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
@@ -108,7 +109,6 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Ambiguity.ERROR_RESPONSE: "probably safe: the receiver returned an error",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
-COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
 _MAX_SUGGESTIONS: Final = 5
 _PANEL: Final = "Replay options"
 
@@ -222,34 +222,15 @@ def target_text(queue: str | None) -> str:
     return "" if queue is None else f" to queue {queue}"
 
 
-def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
-    """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
-    output, now = session.out, session.now()
-    names = session.operations.destination_names()
+def show_preview(session: CliSession, found: PlanPreview, how: Pacing, *, handler: str | None = None) -> None:
+    """Print a replay preview: the included deliveries, and the reasons for leaving others out.
+
+    ``handler`` is the handler in the selection's filters, if any.
+    """
+    output = session.out
     error_responses = found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)
     has_risk = found.in_doubt > error_responses  # error responses alone get a note instead of a warning
-    if found.groups:
-        rows = [
-            (
-                names.get(group.destination, group.destination) or "-",
-                group.category,
-                *(f"{number:,}" if number else "·" for number in (group.matches, group.left_out, group.again)),
-                f"{group.in_doubt:,}" if group.in_doubt and has_risk else "·",
-            )
-            for group in found.groups
-        ]
-        output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-        output.line(tenants_text(found.tenants))
-    if found.selected and found.oldest_at is not None:
-        duration = format_span(round(found.selected * 1e6 / how.rate.per_second))
-        output.line(
-            f"{plural(found.selected, 'delivery')} would be replayed{target_text(found.to)}, "
-            f"the oldest dead-lettered at {format_utc(found.oldest_at)} ({format_ago(found.oldest_at, now)}); "
-            f"at {how.rate} that takes {duration}",
-            style="bold",
-        )
-    else:
-        output.line("nothing would be replayed", style="bold")
+    _show_selection(session, found, how.rate, handler, has_risk=has_risk)
     if found.to is not None and found.selected:
         output.note(
             f"to notice failures, workers import the dead-letter queue of {found.to} during the replay, "
@@ -293,6 +274,37 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
         order_warnings=found.order_warnings,
         chord_members=found.chord_members,
     )
+
+
+def _show_selection(
+    session: CliSession, preview: PlanPreview, rate: Rate, handler: str | None, *, has_risk: bool
+) -> None:
+    """Print what would be replayed in one sentence, followed by a table if there are several groups."""
+    groups = [group.as_dict() for group in preview.groups]
+    subjects = subject_names(session, groups, preview.destinations, handler)
+    summary = "nothing would be replayed"
+    if preview.selected:
+        duration = format_span(round(preview.selected * 1e6 / rate.per_second))
+        summary = (
+            f"{plural(preview.selected, 'delivery')} would be replayed{target_text(preview.to)} "
+            f"at {rate}, which takes {duration}"
+        )
+    prefix = f"{subjects[preview.groups[0].destination]}: " if len(subjects) == 1 else ""
+    session.out.line(verbatim(prefix + summary, "bold"))
+    if len(groups) > 1:
+        print_groups(session, groups, subjects, "LAST REASON", with_risk=has_risk)
+    facts = [f"last reason: {preview.groups[0].category}"] if len(groups) == 1 else []
+    if preview.selected and preview.oldest_at is not None:
+        facts.append(f"oldest dead letter: {format_time(preview.oldest_at, session.now())}")
+    if facts:
+        session.out.line("; ".join(facts))
+    show_tenants(session, preview.tenants)
+
+
+def show_tenants(session: CliSession, tenants: Collection[str]) -> None:
+    """Print the tenants that a preview covers, unless it covers only the default tenant."""
+    if set(tenants) - {"default"}:
+        session.out.line(tenants_text(tenants))
 
 
 def _suggest_resuming_destinations(session: CliSession, preview: PlanPreview) -> None:

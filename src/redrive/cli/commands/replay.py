@@ -62,7 +62,7 @@ def replay(
     selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_preview(session, preview, replay_pacing)
+        show_preview(session, preview, replay_pacing, handler=selected.filter.handler)
         if not deliveries:
             _suggest_retry(session, selected.filter, options)
     if reason is None or not preview.selected:

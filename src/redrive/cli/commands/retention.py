@@ -125,6 +125,7 @@ def install(
         session.out.document({"policies": list(policy_names)})
     elif policy_names:
         session.out.line(f"installed for {plural(len(policy_names), 'policy')}: {', '.join(policy_names)}")
+        session.out.note(f"to preview a sweep, run: redrive sweep plan {policy_names[0]}")
     else:
         session.out.line(NO_POLICY)
     return 0

@@ -45,6 +45,8 @@ ForSubscriber = Annotated[
     bool,
     typer.Option("--for-subscriber", help="With --sql, print only the schema changes, for a logical replica"),
 ]
+_MAX_CHECK_WIDTH = 40
+"""The widest column of a piped ``redrive check``. Some values, such as the retention periods, are whole sentences."""
 
 
 def register(app: typer.Typer) -> None:
@@ -125,11 +127,24 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
-    session.out.note("next, to send webhooks:")
-    session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
-    session.out.note("  redrive publish order.paid '{\"order\": 1}' --event-id order-1")
-    session.out.note("  redrive up")
+    if created:
+        _suggest_first_steps(session)
     return 0
+
+
+def _suggest_first_steps(session: CliSession) -> None:
+    app_option = "" if session.settings.app else " --app shop:app"
+    for line in (
+        f"to run jobs, declare a task with @app.task{' in shop.py' if app_option else ''}, and start a worker:",
+        f"  redrive up{app_option}",
+        "to send webhooks:",
+        "  redrive destination add orders https://example.com/hooks --generate-secret orders.secret",
+        "  redrive publish order.paid '{\"order\": 1}' --event-id order-1",
+        "  redrive up",
+        "to delete expired rows, add a [cleanup.NAME] policy to the configuration file, and run:",
+        "  redrive sweep install",
+    ):
+        session.out.note(line)
 
 
 def migrate(
@@ -303,7 +318,7 @@ def check(session: CliSession) -> int | None:
         )
         for check_result in findings
     ]
-    session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows)
+    session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows, max_width=_MAX_CHECK_WIDTH)
     return 0 if is_healthy else 1
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable
+import shlex
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -14,18 +16,20 @@ import typer
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
 from redrive.cli.commands.sweep_erase import erase
-from redrive.cli.commands.sweep_output import print_impact
+from redrive.cli.commands.sweep_output import describe_cutoff, describe_held, print_impact, print_impact_counts
+from redrive.cli.delivery_rows import print_filled_columns
 from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
-from redrive.errors import InvalidInput
+from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
     from redrive.cleanup.reports.forecast import Forecast
     from redrive.cleanup.reports.report import SweepView, TenantView
+    from redrive.cleanup.selection.impact import Impact
     from redrive.cleanup.sweeps import TenantBacklog
     from redrive.client.protocols import SweepsProtocol
 
@@ -41,6 +45,7 @@ _Result = TypeVar("_Result", "TenantBacklog", "TenantView")
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 EXIT_UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
+_NO_WORKER = "no running worker has policy {policy}: start one with redrive worker"
 
 
 def _sweeps(session: CliSession) -> SweepsProtocol:
@@ -90,15 +95,19 @@ def plan(
         for _, _, due in sorted(largest, reverse=True)
     ]
     if rows:
-        action = "WOULD GO" if session.out.is_piped else f"TO {impact.action.upper()}"
-        headers = ["TENANT", action, "HELD", "BLOCKED"]
-        session.out.table(headers, rows, right=headers[1:])
-    session.out.line(
-        f"a sweep would {impact.action} {plural(removable, 'row')} of {plural(tenants, 'tenant')} "
-        f"and keep {held:,} held; nothing was deleted"
-    )
-    print_impact(session.out, impact)
+        headers = ["TENANT", f"TO {impact.action.upper()}", "HELD", "BLOCKED"]
+        print_filled_columns(session, headers, rows, right=headers[1:], omit_if_zero=["BLOCKED"])
+        session.out.line("")
+    print_impact_counts(session.out, impact)
     print_undo_period(session, impact)
+    session.out.line(
+        f"{impact.policy}: a sweep would {impact.action} {plural(removable, 'row')} of {plural(tenants, 'tenant')} "
+        f"{describe_cutoff(impact)}{describe_held(held)}; nothing was deleted",
+        style="bold",
+    )
+    if removable and session.selected_tenant is None:
+        at_option = "" if at is None else f" --at {shlex.quote(at)}"
+        session.out.note(f"to start the sweep, run: redrive sweep run {impact.policy}{at_option}")
     return 0
 
 
@@ -119,15 +128,54 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
         describe_change(impact=sweeps.impact(policy, as_of).as_dict())
     describe_change(f"start a sweep of {policy}")
     sweep = sweeps.run(policy, as_of, actor=session.actor)
-    _print_summary(session, sweep)  # first, because scripts read the sweep ID from the first line
-    if impact is not None:
-        print_impact(session.out, impact)
-        print_undo_period(session, impact)
+    if session.out.is_table:
+        _print_start(session, sweep, impact and replace(impact, cutoff_at=sweep.cutoff_at))
+    else:
+        session.out.document(sweep.as_dict())
     if sweep.awaits_confirmation:
         return EXIT_UNCONFIRMED
     if session.out.is_table and sweep.open:
-        session.out.note(_forecast_text(sweeps.forecast(policy)))
+        estimate = sweeps.forecast(policy)
+        if estimate.per_second is not None:
+            session.out.note(_forecast_text(estimate))
+        elif not estimate.slots:
+            session.out.note(_NO_WORKER.format(policy=policy))
+        session.out.note(f"to see the results, run: redrive sweep report {sweep.id}")
     return 0
+
+
+def _print_start(session: CliSession, sweep: SweepView, impact: Impact | None) -> None:
+    """Print what a new sweep will do, or the progress of an earlier one. Scripts read the ID from the first line."""
+    if _state_text(sweep) != "open" or sweep.done or sweep.deleted:
+        _print_summary(session, sweep)
+        if impact is not None:
+            print_impact(session.out, impact)
+    elif impact is None:
+        session.out.line(f"{sweep.id}: started; workers will sweep the rows from before {format_utc(sweep.cutoff_at)}")
+    else:
+        session.out.line(
+            f"{sweep.id}: started; workers will {impact.action} the rows "
+            f"{describe_cutoff(impact)}{describe_held(impact.held)}"
+        )
+        print_impact_counts(session.out, impact)
+    if impact is not None:
+        print_undo_period(session, impact)
+
+
+@contextmanager
+def _explain_policy_name(session: CliSession, name: str, command_name: str) -> Iterator[None]:
+    """Point to the latest sweep if ``name`` is not found because it is a policy's name instead of a sweep's ID."""
+    try:
+        yield
+    except NotFound as not_found:
+        try:
+            latest = _sweeps(session).latest(name, 1)
+        except RedriveError:  # not a policy either
+            raise not_found from None
+        hint = f"it has no sweep yet; to start one, run: redrive sweep run {name}"
+        if latest:
+            hint = f"for its latest sweep, run: redrive sweep {command_name} {latest[0].id}"
+        raise NotFound(f"{name!r} is a policy, but this command needs a sweep ID", param="sweep", hint=hint) from None
 
 
 def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None = None) -> None:
@@ -184,7 +232,8 @@ def list_(
 
 def show(session: CliSession, sweep: Sweep) -> int | None:
     """Show a sweep's cutoff and progress."""
-    view = _sweeps(session).show(sweep)
+    with _explain_policy_name(session, sweep, "show"):
+        view = _sweeps(session).show(sweep)
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
@@ -215,7 +264,8 @@ def report(
 ) -> int | None:
     """Show a sweep's results for each tenant."""
     sweeps = _sweeps(session)
-    view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
+    with _explain_policy_name(session, sweep, "report"):
+        view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
     if html is not None:
         from redrive.cleanup.page import report as page
 
@@ -248,7 +298,8 @@ def report(
     if rows:
         headers = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
         first_header = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
-        session.out.table([first_header, "STATE", *headers, "PROBLEM"], rows, right=headers)
+        columns, rare_counts = [first_header, "STATE", *headers, "PROBLEM"], ("NARROWED", "FAILED", "REMAINING")
+        print_filled_columns(session, columns, rows, right=headers, omit_if_zero=rare_counts)
     _print_summary(session, view)
     duration_text = "in progress" if view.duration_us is None else f"took {format_span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {duration_text}")
@@ -257,7 +308,8 @@ def report(
 
 def verify(session: CliSession, sweep: Sweep) -> int | None:
     """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes."""
-    proof = _sweeps(session).verify(sweep)
+    with _explain_policy_name(session, sweep, "verify"):
+        proof = _sweeps(session).verify(sweep)
     if not session.out.is_table:
         session.out.document(proof.as_dict())
     else:
@@ -325,7 +377,7 @@ def _forecast_text(estimate: Forecast) -> str:
     if estimate.per_second is None or estimate.partitions is None:
         return f"no estimate for {estimate.policy} until its first sweep has finished"
     if estimate.takes_us is None:
-        return f"no running worker has policy {estimate.policy}: start one with redrive worker"
+        return _NO_WORKER.format(policy=estimate.policy)
     per_partition = "" if estimate.partition_us is None else f", {format_span(estimate.partition_us)} each"
     bottleneck = estimate.rate if estimate.bound == "rate" else f"{estimate.slots} slots{per_partition}"
     if estimate.bound == "row_rate":

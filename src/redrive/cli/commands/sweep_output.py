@@ -44,14 +44,29 @@ def print_rehearsal(out: Output, rehearsal: PolicyRehearsal) -> None:
     out.line(f"{rehearsal.policy}: the rehearsal swept {plural(rehearsal.deleted, 'row')}, {restored}, and rolled back")
 
 
+def describe_cutoff(impact: Impact) -> str:
+    """Describe which rows have expired: ``from before 2026-07-04 02:00:00Z (keep 180 d)``."""
+    exception = ", except for tenants with their own period" if impact.tenant_periods else ""
+    period = f" (keep {format_span(impact.keep_us)})" if impact.keep_us else ""
+    return f"from before {format_utc(impact.cutoff_at)}{period}{exception}"
+
+
+def describe_held(count: int) -> str:
+    """Return the end of a sentence about a sweep that keeps ``count`` held rows."""
+    return f", and keep {count:,} held" if count else ""
+
+
 def print_impact(out: Output, impact: Impact) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
+    out.line(f"{impact.policy}: the policy covers rows {describe_cutoff(impact)}")
+    print_impact_counts(out, impact)
+
+
+def print_impact_counts(out: Output, impact: Impact) -> None:
+    """Print a sweep's affected tables, holds and warnings."""
     from redrive.cleanup.catalog.periods import describe_invalid_periods
     from redrive.cleanup.selection.impact import format_percent
 
-    exception = ", except for tenants with their own period" if impact.tenant_periods else ""
-    period = f" (keep {format_span(impact.keep_us)})" if impact.keep_us else ""
-    out.line(f"{impact.policy}: cutoff {format_utc(impact.cutoff_at)}{period}{exception}")
     headers = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
     tables = [
         [

@@ -295,11 +295,11 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
     idle_text = "nothing is left to do" if until_idle else "nothing is due"
     live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
     running_replay = next((replay_id for replay_id, state in live_replays if state == "releasing"), None)
-    return (
-        idle_text
-        if running_replay is None
-        else f"{idle_text}, but a replay is still running: redrive replay watch {running_replay}"
-    )
+    if running_replay is not None:
+        return f"{idle_text}, but a replay is still running: redrive replay watch {running_replay}"
+    if until_idle and app.ledger.peek_sync(lambda tx: tx.rows(sql("count_dead_letters"), (1,))[0][0]):
+        return f"{idle_text}, but dead letters remain; to see why they failed, run: redrive failures"
+    return idle_text
 
 
 def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveries") -> str:

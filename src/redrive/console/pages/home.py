@@ -261,7 +261,7 @@ def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:
         title = f"{plural(recovered, 'failure')} {_verb_for_count(recovered)} ready to recover"
         return Headline("wait", "warn", title, "The cause seems fixed, but a backlog remains.")
     if inactive:
-        title = f"{plural(inactive, 'earlier failure')} left dead letters"
+        title = f"{plural(inactive, 'failure')} left dead letters"
         return Headline("warn", "warn", title, "Dead letters are sent again only if you recover them.")
     if not report.complete:
         return Headline("todo", "warn", "The backlog is not fully assessed", "")

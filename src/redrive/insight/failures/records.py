@@ -46,7 +46,8 @@ class FailureState(enum.StrEnum):
     @property
     def label(self) -> str:
         """The state in tables and pages, where ``recovered`` would suggest that the backlog has been sent."""
-        return "ready to recover" if self is FailureState.RECOVERED else self.value
+        labels = {FailureState.RECOVERED: "ready to recover", FailureState.INACTIVE: "not retrying"}
+        return labels.get(self, self.value)
 
 
 class FailureTrend(enum.StrEnum):
@@ -168,6 +169,12 @@ class FailureGroup(Record):
             if self.paused
             else f"redrive pause {scope} --age stop --reason failing"
         )
+
+
+def trend_label(group: FailureGroup) -> str | None:
+    """Return the trend to display, or None if the group is not failing or is too new to be called steady."""
+    has_history = group.trend is not FailureTrend.STEADY or any(group.series[:-2])
+    return group.trend.value if group.state is FailureState.FAILING and has_history else None
 
 
 @dataclass(frozen=True, slots=True)
