@@ -297,6 +297,8 @@ class Output:
 
     def _print_message(self, text: str, label: str = "", style: str = "") -> None:
         """Print one labelled line to stderr. It is wrapped only on a terminal, and only if it has no command."""
+        with contextlib.suppress(OSError):  # keep the order of data and messages when both go to one pipe
+            sys.stdout.flush()
         message = Text.assemble((label, style), escape_controls(self.complete_commands(text)))
         self.err.print(message, soft_wrap=not self.err.is_terminal or bool(find_commands(text)))
 

@@ -77,7 +77,7 @@ def test_retention_period_under_one_day_triggers_a_warning_in_every_command(shop
     for command in (("retention", "check"), ("sweep", "plan"), ("sweep", "run")):
         result = ok(*command, "notes")
         assert '"mo"' in result.err
-        assert all(part in result.out for part in ("cutoff 20", "50%", "75%", "2 open"))
+        assert all(part in result.out for part in ("from before 20", "50%", "75%", "2 open"))
 
 
 @pytest.mark.slow

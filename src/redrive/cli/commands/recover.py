@@ -153,7 +153,8 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
         if retry.count:
             output.note("to retry only the waiting deliveries, run redrive delivery retry with the same filters")
     elif preview.needs_approval:
-        output.note("the replay needs a second person's approval; the retries do not wait for it")
+        retries_text = "; the retries do not wait for it" if retry.count else ""
+        output.note(f"the replay needs a second person's approval{retries_text}")
 
 
 def _print_result(session: CliSession, preview: RecoveryPreview, result: RecoveryReport) -> None:

@@ -153,10 +153,8 @@ def _print_start(session: CliSession, sweep: SweepView, impact: Impact | None) -
     elif impact is None:
         session.out.line(f"{sweep.id}: started; workers will sweep the rows from before {format_utc(sweep.cutoff_at)}")
     else:
-        session.out.line(
-            f"{sweep.id}: started; workers will {impact.action} the rows "
-            f"{describe_cutoff(impact)}{describe_held(impact.held)}"
-        )
+        rows = f"the rows {describe_cutoff(impact)}{describe_held(impact.held)}"
+        session.out.line(f"{sweep.id}: started; workers will {impact.action} {rows}")
         print_impact_counts(session.out, impact)
     if impact is not None:
         print_undo_period(session, impact)
