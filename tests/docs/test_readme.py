@@ -18,6 +18,7 @@ import pytest
 import urllib3
 from tests.support.cli_rig import until
 from tests.support.pages import ROOT
+from tests.support.walkthrough import first_missing_line
 
 README = (ROOT / "README.md").read_text("utf-8")
 TUTORIAL = (ROOT / "docs/start/tutorial.md").read_text("utf-8")
@@ -58,7 +59,8 @@ class Reader:
             elif language == "console":  # commands for the clone, which the demo's test and CI run
                 assert all(line.startswith("$ make ") for line in code.splitlines())
             elif language == "text":
-                assert code.strip() in self.transcript[-1][1]
+                printed = self.transcript[-1][1]
+                assert first_missing_line(code, printed) is None, printed
             else:
                 assert language == "sh"
                 for command in code.replace("/path/to/redrive", str(ROOT)).splitlines():

@@ -1,7 +1,8 @@
-"""The recovery in the incidents guide works as written."""
+"""The examples in the incidents guide work as written."""
 
 from __future__ import annotations
 
+import re
 import shlex
 import signal
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok, receiver, spawn, until
 from tests.support.pages import examples
+from tests.support.walkthrough import ID, Walkthrough, walkthrough
 
 from redrive import Event, Redrive
 
@@ -17,6 +19,49 @@ allowed_private = ["127.0.0.0/8"]
 allowed_ports = [{port}]
 allow_http = true
 """
+
+
+class Operator(Walkthrough):
+    """A reader who replaces ``dlv_...`` and ``rdr_...`` with the last such ID that a command printed."""
+
+    def enter(self, command: str) -> str:
+        latest_ids = {printed_id[:3]: printed_id for printed_id in re.findall(ID, self.output)}
+        return super().enter(re.sub(r"\b(dlv|rdr)_\.\.\.", lambda match: latest_ids[match[1]], command))
+
+    def _sh(self, code: str) -> None:
+        """Leave the webhook examples to the tests that have a receiver."""
+
+
+@pytest.mark.slow
+def test_guide_invoices_every_order_once_except_the_cancelled_one(tmp_path: Path) -> None:
+    with walkthrough(tmp_path) as reader:
+        operator = Operator()
+        operator.apps = reader.apps
+        operator.follow("operate/incidents", until="Find retry loops")  # tests/doctor runs that section
+    assert sorted(re.findall(r"^invoice (\d) with", operator.output, re.MULTILINE)) == ["1", "2", "3", "4", "6", "7"]
+
+
+@pytest.mark.slow
+def test_documented_resend_and_backfill_send_the_event_under_new_ids(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    with receiver() as server:
+        (tmp_path / "redrive.toml").write_text(FOLDER.format(port=server.port))
+        ok("init")
+        ok("destination", "add", "accounting", server.url("/accounting"), "--allow-http")
+        ok("publish", "invoice.created", "{}", "--event-id", "1")
+        ok("worker", "--until-idle")
+        ok("destination", "add", "analytics", server.url("/analytics"), "--allow-http")
+        worker = spawn("worker", cwd=tmp_path)
+        try:
+            for command in examples("operate/incidents", "sh")[1].splitlines():
+                ok(*shlex.split(command)[1:])
+        finally:
+            worker.send_signal(signal.SIGTERM)
+            worker.communicate(timeout=30)
+    assert [path for path, _, _ in server.seen] == ["/accounting", "/accounting", "/analytics"]
+    assert len({head["webhook-id"] for _, head, _ in server.seen}) == 3
 
 
 @pytest.mark.slow

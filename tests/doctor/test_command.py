@@ -17,7 +17,7 @@ LOG = ROOT / "examples" / "doctor" / "log.csv"
 @pytest.mark.promise("doctor-page", "doctor-shows-the-path")
 def test_documented_output_matches_the_command() -> None:
     page = (ROOT / "docs" / "operate/incidents.md").read_text("utf-8")
-    command, printed = re.findall(r"^```console\n\$ redrive (.*?)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)[0]
+    command, printed = re.findall(r"(?ms)^```console\n\$ redrive (doctor .*?)\n(.*?)^```$", page)[0]
     result = call(*command.split(), cwd=ROOT)
     assert (result.code, result.err) == (5, "")
     assert result.out.startswith(printed.removesuffix("...\n"))
