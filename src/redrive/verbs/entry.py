@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Unpack, overload
 
 from redrive.domain.gates import Rate
 from redrive.domain.units import SECOND
@@ -34,7 +34,8 @@ else:
     subjects = DeferredModule("redrive.verbs.subjects")
 
 _OMITTED: Final[Any] = ...
-"""The default of an ID. None is refused, or a missing ID beside ``tenant`` would select all of the tenant's work."""
+"""The default of an argument that narrows a call. None is refused, because a missing value would widen the call."""
+T = TypeVar("T")
 
 
 class VerbsMixin(ReportsWrongTypes):
@@ -97,7 +98,7 @@ class VerbsMixin(ReportsWrongTypes):
         *,
         reason: str,
         destination: str | None = None,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         event_type: str | None = None,
         event_id: str | None = None,
         since: datetime | timedelta | str | None = None,
@@ -141,8 +142,8 @@ class VerbsMixin(ReportsWrongTypes):
             InvalidInput: There are both IDs and filters, or neither.
             Forbidden: The resend exceeds the limits of the actor's role.
         """
-        context, listed_ids, tenant = self._select(ids, tenant, actor)
-        keywords = {"destination": destination, "tenant": tenant, "event_type": event_type, "event_id": event_id}
+        context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
+        keywords = {"destination": destination, "tenant": tenant_filter, "event_type": event_type, "event_id": event_id}
         options = selection.check_filters("resend", {**keywords, "since": since, "until": until})
         options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
         selected, plans = selection.select_resend(context, listed_ids, options), context.backend.plans
@@ -161,7 +162,7 @@ class VerbsMixin(ReportsWrongTypes):
         *,
         reason: str,
         allow_in_doubt: bool = False,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         actor: str = "library",
     ) -> DeliveryView:
         """Close a dead letter and resubmit it with a corrected payload, as ``redrive correct`` does.
@@ -182,7 +183,7 @@ class VerbsMixin(ReportsWrongTypes):
             Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false.
             NotFound: The delivery is not an open dead letter.
         """
-        context = create_context(self, actor, tenant)
+        context = create_context(self, actor, _optional(tenant, "tenant"))
         new_id = context.backend.dead_letters.correct(
             delivery_id, payload, reason=reason, actor=context.actor, doubts_settled=allow_in_doubt
         )
@@ -196,7 +197,7 @@ class VerbsMixin(ReportsWrongTypes):
         reason: str,
         handler: str | None = None,
         destination: str | None = None,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
         as_is: bool = False,
@@ -212,7 +213,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         wait: float | timedelta | str | None = None,
         actor: str = "library",
     ) -> DeliveryView | RedriveView: ...
@@ -224,7 +225,7 @@ class VerbsMixin(ReportsWrongTypes):
         reason: str,
         handler: str | None = None,
         destination: str | None = None,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
         as_is: bool = False,
@@ -263,8 +264,9 @@ class VerbsMixin(ReportsWrongTypes):
         """
         if age not in ("run", "stop"):
             raise InvalidInput('age must be "run" or "stop"', param="age")
-        scope = _scope_options(everything, handler, destination, tenant, credential, as_is)
-        context, _, _ = self._select(subject, tenant, actor)
+        owner = _optional(tenant, "tenant")
+        scope = _scope_options(everything, handler, destination, owner, credential, as_is)
+        context, _, _ = self._select(subject, owner, actor)
         backend, actor = context.backend, context.actor
         if subject is _OMITTED:
             context.refuse_options("a scope", {"wait": wait})
@@ -288,7 +290,7 @@ class VerbsMixin(ReportsWrongTypes):
         reason: str,
         handler: str | None = None,
         destination: str | None = None,
-        tenant: str | int | None = None,
+        tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
         as_is: bool = False,
@@ -316,8 +318,9 @@ class VerbsMixin(ReportsWrongTypes):
             NotFound: The scope is not paused, or the ID is unknown.
             Conflict: The delivery is not held, or the replay is not halted.
         """
-        scope = _scope_options(everything, handler, destination, tenant, credential, as_is)
-        context, _, _ = self._select(subject, tenant, actor)
+        owner = _optional(tenant, "tenant")
+        scope = _scope_options(everything, handler, destination, owner, credential, as_is)
+        context, _, _ = self._select(subject, owner, actor)
         if subject is _OMITTED:
             return pauses.resume_scope(context, scope, reason, force=force)
         if pauses.is_delivery(context, subject, scope):
@@ -332,9 +335,9 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | None = None,
-        destination: str | None = None,
-        tenant: str | int | None = None,
+        handler: str = _OMITTED,
+        destination: str = _OMITTED,
+        tenant: str | int = _OMITTED,
         dead: bool = False,
         resolved: Literal["applied"] | None = None,
         actor: str = "library",
@@ -357,17 +360,18 @@ class VerbsMixin(ReportsWrongTypes):
             **filters: Other filters, such as ``event_type="order.paid"`` or ``until="1d"``.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither.
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Conflict: The single delivery has already ended, or discarding the dead letters needs approval.
         """
-        context, listed_ids, tenant = self._select(ids, tenant, actor)
-        keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
+        context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
+        keywords = {**filters, "handler": handler, "destination": destination}
+        keywords = {name: _optional(value, name) for name, value in keywords.items()} | {"tenant": tenant_filter}
         options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
         options.update(dead=dead, resolved=resolved)
         return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
 
     def show(
-        self, subject: str, /, *, tenant: str | int | None = None, actor: str = "library"
+        self, subject: str, /, *, tenant: str | int = _OMITTED, actor: str = "library"
     ) -> (
         DeliveryView
         | Sequence[TimelineEntry]
@@ -391,7 +395,7 @@ class VerbsMixin(ReportsWrongTypes):
         Raises:
             NotFound: The subject does not exist, or the actor may not access it.
         """
-        return subjects.load(create_context(self, actor, tenant), subject)  # type: ignore[no-any-return]
+        return subjects.load(create_context(self, actor, _optional(tenant, "tenant")), subject)  # type: ignore[no-any-return]
 
     def _select(
         self, ids: str | Iterable[str], tenant: str | int | None, actor: str
@@ -400,6 +404,15 @@ class VerbsMixin(ReportsWrongTypes):
         if ids is _OMITTED:
             return create_context(self, actor), (), tenant
         return create_context(self, actor, tenant), selection.check_ids(ids), None
+
+
+def _optional(value: T, name: str) -> T | None:
+    """Return None for an omitted argument, and refuse an explicit None."""
+    if value is None:
+        raise InvalidInput(
+            f"{name} must not be None", param=name, hint="check for a missing value, or omit the argument"
+        )
+    return None if value is _OMITTED else value
 
 
 def _scope_options(
