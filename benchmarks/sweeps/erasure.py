@@ -14,8 +14,8 @@ import sqlalchemy as sa
 
 from benchmarks.scenario import Context, Figures
 from redrive import AddressPolicy, JobSpec, Policy, Redrive
-from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
-from redrive.cleanup.tables import PARTITION
+from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
+from redrive.cleanup.database.tables import PARTITION
 from redrive.webhooks.publish import Event
 
 SIZES = (1_000, 10_000)
