@@ -289,6 +289,7 @@ def test_disabling_holds_every_tenants_jobs_and_removal_cancels_them(saas):
     saas.work(after=30)
     assert len(saas.received()) == 2
     saas.publish("jobs.a")
+    saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()), reason="no longer published")
     assert saas.app.destinations.remove("jobs", reason="replaced").waiting == 1
     assert not saas.publish("jobs.a", destination=jobs.destination_id).deliveries
 

@@ -129,6 +129,7 @@ def test_no_archive_is_erased_while_legal_holds_cannot_be_read(swept: Swept, cap
     add_notes(swept, 1)
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
+        caplog.clear()  # the installation warns about partial dumps
         swept.do("ALTER TABLE hold RENAME TO moved")
         end_undo_period(swept)
         upkeep(app)
