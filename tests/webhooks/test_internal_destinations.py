@@ -131,13 +131,14 @@ def test_subscription_that_keeps_published_jobs_from_tenants_is_not_dropped_by_a
 @pytest.mark.promise("internal-isolation")
 def test_older_producer_cannot_send_a_job_to_an_endpoint(saas, tmp_path):
     endpoint = saas.acme.create(saas.hooks.url("/acme"))
-    add_internal(saas, event_types=("jobs.**", "task.*"))
+    add_internal(saas, event_types=("jobs.**", "task.*", "app.*.job.**"))
     release = Release("0.7.0", saas.url, tmp_path)
-    for event_type in ("jobs.user.reset", "task.reset", "task.user.created", "jobs"):
+    customer_types = {"task.user.created", "jobs", "app.eu.west.job.done"}
+    for event_type in ("jobs.user.reset", "task.reset", "app.eu.job.user.reset", *customer_types):
         with suppress(CalledProcessError):
             release.run("publish", event_type, "--event-id", event_type, "--tenant", "acme")
     deliveries = saas.acme.deliveries(endpoint, actor=CUSTOMER).items
-    assert {delivery.event_type for delivery in deliveries} == {"task.user.created", "jobs"}
+    assert {delivery.event_type for delivery in deliveries} == customer_types
 
 
 @on_sqlite
