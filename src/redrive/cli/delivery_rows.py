@@ -78,5 +78,9 @@ def print_filled_columns(
         empty_cells = (*_EMPTY_CELLS, "0") if headers[index] in omit_if_zero else _EMPTY_CELLS
         return any(str(row[index]) not in empty_cells for row in rows)
 
-    kept = [index for index in range(len(headers)) if session.out.is_piped or is_filled(index)]
-    session.out.table([headers[index] for index in kept], [[row[index] for index in kept] for row in rows], right=right)
+    shown_columns = [index for index in range(len(headers)) if session.out.is_piped or is_filled(index)]
+    session.out.table(
+        [headers[index] for index in shown_columns],
+        [[row[index] for index in shown_columns] for row in rows],
+        right=right,
+    )
