@@ -19,7 +19,7 @@ def stuck_schedules(app, tenant=None):
 
 @pytest.mark.slow
 @pytest.mark.full_except("sqlite")
-def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saas):
+def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saas, caplog):
     endpoint, _ = (saas.acme.create(saas.hooks.url(path)) for path in ("/jobs", "/other"))
     schedules = {
         "broken": REPORT | {"destination": "missing"},
@@ -37,6 +37,8 @@ def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saa
         revive_newest = f"UPDATE {table} SET stopped_at = NULL WHERE worker = (SELECT max(worker) FROM {table})"
         app.ledger.transact_sync(lambda tx, now: tx.run(revive_newest))
         assert stuck_schedules(app) == [(None, "broken")]
+    errors = [record for record in caplog.records if "schedule broken" in record.getMessage()]
+    assert {("missing" in record.getMessage(), record.exc_info) for record in errors} == {(True, None)}
     assert (skipped.decision, saas.received()) == ("overlap_skipped", [run.delivery] * 2)
     path, headers, body = saas.hooks.seen[0]
     assert (path, headers["redrive-event-type"], headers["redrive-event-version"]) == ("/jobs", "report.due", "2")

@@ -17,7 +17,7 @@ from typing import Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
-from redrive.errors import Conflict, InvalidInput, LedgerError
+from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedule_timing import read_timing
@@ -138,7 +138,11 @@ class Scheduler:
         except LedgerError:
             raise
         except Exception as exc:  # raising it would make the worker back off from all schedules
-            _log.error("schedule %s cannot enqueue its run, and will try again", schedule.name, exc_info=exc)
+            message = f"schedule {schedule.name} cannot enqueue its run, and will try again"
+            if isinstance(exc, RedriveError):
+                _log.error("%s: %s", message, "; ".join(filter(None, (exc.message, exc.hint))))
+            else:
+                _log.error("%s", message, exc_info=exc)
             self._rejected_until[schedule.name] = self._ledger.estimate() + REJECTED_RETRY_US
             self._ledger.transact_sync(partial(self._take_over, schedule), "maintenance")
             return False

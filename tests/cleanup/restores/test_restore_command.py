@@ -44,6 +44,13 @@ def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(
     assert sorted((line["tenant"], line["row"]["id"]) for line in exported) == [("zenith", 3), ("zenith", 4)]
 
 
+@pytest.mark.slow
+def test_policy_name_in_place_of_a_sweep_id_points_to_the_latest_sweep(shop: Shop) -> None:
+    for command, *options in (["show"], ["export"], ["restore"], ["restore", "--reason", "mistake", "--yes"]):
+        assert f"redrive sweep {command} {SWEEP}" in run("sweep", command, "notes", *options).err
+    assert shop.notes() == set()
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("access", ["database", "api"])
 def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, access: str) -> None:

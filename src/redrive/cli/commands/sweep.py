@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import heapq
 import shlex
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -14,7 +13,14 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
-from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
+from redrive.cli.commands.sweep_archive import (
+    Sweep,
+    explain_policy_name,
+    export,
+    print_archive,
+    print_undo_period,
+    restore,
+)
 from redrive.cli.commands.sweep_erase import erase
 from redrive.cli.commands.sweep_output import describe_cutoff, describe_held, print_impact, print_impact_counts
 from redrive.cli.delivery_rows import print_filled_columns
@@ -22,7 +28,7 @@ from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
-from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
@@ -160,22 +166,6 @@ def _print_start(session: CliSession, sweep: SweepView, impact: Impact | None) -
         print_undo_period(session, impact)
 
 
-@contextmanager
-def _explain_policy_name(session: CliSession, name: str, command_name: str) -> Iterator[None]:
-    """Point to the latest sweep if ``name`` is not found because it is a policy's name instead of a sweep's ID."""
-    try:
-        yield
-    except NotFound as not_found:
-        try:
-            latest = _sweeps(session).latest(name, 1)
-        except RedriveError:  # not a policy either
-            raise not_found from None
-        hint = f"it has no sweep yet; to start one, run: redrive sweep run {name}"
-        if latest:
-            hint = f"for its latest sweep, run: redrive sweep {command_name} {latest[0].id}"
-        raise NotFound(f"{name!r} is a policy, but this command needs a sweep ID", param="sweep", hint=hint) from None
-
-
 def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None = None) -> None:
     """Raise :class:`Conflict` if a tenant is selected and the sweep would delete other tenants' rows."""
     session.refuse_other_tenants(
@@ -230,7 +220,7 @@ def list_(
 
 def show(session: CliSession, sweep: Sweep) -> int | None:
     """Show a sweep's cutoff and progress."""
-    with _explain_policy_name(session, sweep, "show"):
+    with explain_policy_name(session, sweep, "show"):
         view = _sweeps(session).show(sweep)
     if not session.out.is_table:
         session.out.document(view.as_dict())
@@ -262,7 +252,7 @@ def report(
 ) -> int | None:
     """Show a sweep's results for each tenant."""
     sweeps = _sweeps(session)
-    with _explain_policy_name(session, sweep, "report"):
+    with explain_policy_name(session, sweep, "report"):
         view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
     if html is not None:
         from redrive.cleanup.page import report as page
@@ -306,7 +296,7 @@ def report(
 
 def verify(session: CliSession, sweep: Sweep) -> int | None:
     """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes."""
-    with _explain_policy_name(session, sweep, "verify"):
+    with explain_policy_name(session, sweep, "verify"):
         proof = _sweeps(session).verify(sweep)
     if not session.out.is_table:
         session.out.document(proof.as_dict())

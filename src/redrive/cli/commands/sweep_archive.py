@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -10,7 +12,7 @@ import typer
 from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.errors import InvalidInput
+from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 
@@ -102,7 +104,8 @@ def restore(
     if reason is not None:
         check_reason(reason)
     if reason is None or not yes or current_dry_run() is not None:
-        report = sweeps.preview_restore(sweep, **options)
+        with explain_policy_name(session, sweep, "restore"):
+            report = sweeps.preview_restore(sweep, **options)
         if output.is_table or reason is None:
             _print_report(output, report)
         if reason is None:
@@ -114,20 +117,38 @@ def restore(
         require_choice(report.triggers, triggers)
         describe_change(preview=report.as_dict())
         output.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
-    report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
+    with explain_policy_name(session, sweep, "restore"):
+        report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
     _print_report(output, report)
     return EXIT_CONFLICTS if report.conflicted else 0
 
 
 def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
     """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log."""
-    rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
+    with explain_policy_name(session, sweep, "export"):
+        rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
     if session.out.is_table:
         for row in rows:
             session.out.raw(json.dumps(row))
     else:
         session.out.records(rows)
     return 0
+
+
+@contextmanager
+def explain_policy_name(session: CliSession, name: str, command_name: str) -> Iterator[None]:
+    """Point to the latest sweep if ``name`` is not found because it is a policy's name instead of a sweep's ID."""
+    try:
+        yield
+    except NotFound as not_found:
+        try:
+            latest = session.backend(handlers=True).sweeps.latest(name, 1)
+        except RedriveError:  # not a policy either
+            raise not_found from None
+        hint = f"it has no sweep yet; to start one, run: redrive sweep run {name}"
+        if latest:
+            hint = f"for its latest sweep, run: redrive sweep {command_name} {latest[0].id}"
+        raise NotFound(f"{name!r} is a policy, but this command needs a sweep ID", param="sweep", hint=hint) from None
 
 
 def _parse_pairs(arguments: list[str] | None, flag: str) -> dict[str, str]:
