@@ -73,7 +73,6 @@ class HandlerRegistry(Producer):
         self._task_defaults: Mapping[str, Any] = {}
         self._explicit_message_handlers: set[str] = set()
         """Handlers whose own options or task defaults set ``store_error_message``, which overrides the setting."""
-        self._tasks: dict[str, Task[..., Any]] = {}
         self._schedules: dict[str, Schedule] = {}
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""

@@ -90,7 +90,7 @@ class TaskRegistry(HandlerRegistry):
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(build_handler(task))
                 self.job_handlers[task.name].dump_result = task._returns.dump
-                self._tasks[task.name] = task
+                self.job_handlers[task.name].check_arguments = task._arguments.load
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
@@ -101,17 +101,17 @@ class TaskRegistry(HandlerRegistry):
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless the payload does not match its task's parameters."""
         request = super().correction(view, payload, policy)
-        task = self._tasks.get(view.handler)
-        if task is not None and isinstance(request, EnqueueRequest):
-            (job,), decoders = request.items, self.job_handlers[task.name].decoders
+        handler = self.job_handlers.get(view.handler)
+        if handler is not None and handler.check_arguments is not None and isinstance(request, EnqueueRequest):
+            (job,), decoders = request.items, handler.decoders
             if job.envelope_version in decoders.versions:  # otherwise another release of the application runs it
                 try:
                     stored = decoders.decode(
                         job.envelope_version, job.content_type, job.payload or b"", job.payload_hash
                     )
-                    task._arguments.load(stored)
+                    handler.check_arguments(stored)
                 except (PayloadInvalid, Undecodable) as error:
-                    hint = f"nothing was changed; pass a JSON object with the arguments of {task.name}"
+                    hint = f"nothing was changed; pass a JSON object with the arguments of {view.handler}"
                     raise PayloadInvalid(str(error), param="payload", hint=hint) from None
         return request
 
@@ -132,8 +132,8 @@ class TaskRegistry(HandlerRegistry):
             raise UnknownHandler(f"this application has no handler {schedule.handler!r}", param="handler", hint=hint)
         spec = scheduled_spec(schedule, 0)
         prepare_job(spec, handler, False, self.max_payload_bytes, lambda: 0)
-        if (task := self._tasks.get(schedule.handler)) is not None:
-            task._arguments.load(spec.payload)
+        if handler.check_arguments is not None:
+            handler.check_arguments(spec.payload)
 
 
 def _check_function(function: object) -> None:

@@ -152,6 +152,8 @@ class JobHandler:
         self.store_result = store_result
         self.dump_result: Callable[[Any], object] | None = None
         """Converts a return value to plain JSON types. Set for typed tasks."""
+        self.check_arguments: Callable[[object], object] | None = None
+        """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""
         self.no_retry_policy: int | None = None
         """The version of a policy whose attempts serve only to replace lost ones. Set for Django's tasks."""
         self.is_outage: Callable[[BaseException], bool] = lambda exc: False

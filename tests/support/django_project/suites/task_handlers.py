@@ -21,7 +21,7 @@ from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.gates import Gate, GateKind, Rate
-from redrive.errors import ConfigError, TooMuchWaiting
+from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.worker import pool_routes
 
@@ -92,6 +92,15 @@ class QueueNames(SandboxCase):
         self.box.drain(may_die=True)
         (letter,) = app.operations.dead_letters(DeadLetterFilter(handler=QUEUE.name)).items
         assert (letter.delivery, letter.handler) == (failed.id, flaky.module_path)
+
+    def test_correction_must_match_the_parameters_of_its_task(self):
+        failed = flaky.enqueue(1)
+        self.box.drain(may_die=True)
+        for payload in ({}, {"failures": 0, "typo": 0}, [0], {"task": flaky.module_path, "args": [0, 0]}):
+            self.assertRaises(PayloadInvalid, app.correct, failed.id, payload, reason="test", allow_in_doubt=True)
+        corrected = app.correct(failed.id, {"failures": 0}, reason="test", allow_in_doubt=True)
+        self.box.drain(may_die=True)
+        assert self.statuses(corrected) == ["SUCCESSFUL"]
 
     def test_failure_of_an_earlier_releases_job_names_its_line_and_no_other_task_fixes_it(self):
         outages.add("purge")

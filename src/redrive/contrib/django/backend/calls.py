@@ -63,6 +63,15 @@ class TaskCall:
             kwargs.pop("due", None)
         return cls(task.module_path, kwargs=kwargs, priority=task.priority)
 
+    @classmethod
+    def check_for(cls, task: Task, payload: object) -> None:
+        """Raise :class:`PayloadInvalid` unless a payload's arguments match the parameters of a task."""
+        call = cls.parse_for(task, payload)
+        try:
+            inspect.signature(task.func).bind(*[None] * task.takes_context, *call.args, **call.kwargs)
+        except TypeError as exc:
+            raise PayloadInvalid(str(exc)) from None
+
     def resolve(self, backend: str) -> Task:
         """Return the task with this call's options, or raise :class:`UnknownHandler`. Never imports anything."""
         task = DECLARED.get(self.task)

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Any, Final, Self
 
 from django.core.exceptions import ImproperlyConfigured
@@ -26,7 +27,7 @@ from redrive.contrib.django.conf import check_keys
 from redrive.domain.policy import Policy
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME
 from redrive.domain.values import check_slug
-from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, RedriveError
 from redrive.worker.context import current_context
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
@@ -124,10 +125,9 @@ def scheduled_handler(task: Task, payload: Mapping[str, Any], options: Mapping[s
     if backend is None or (handler := route_of(backend, task)[0]) in backend.queue_handlers:
         hint = "declare it for a RedriveBackend, in a module that workers import"
         raise ConfigError(f"task {path} has no handler of its own, which a schedule needs", hint=hint)
-    call = TaskCall.parse_for(task, {**payload, "due": ""})
     try:
-        inspect.signature(task.func).bind(*[None] * task.takes_context, **call.kwargs)
-    except TypeError as exc:
+        TaskCall.check_for(task, {**payload, "due": ""})
+    except PayloadInvalid as exc:
         raise ConfigError(f"the schedule cannot call task {path}: {exc}", param="payload") from None
     return handler
 
@@ -168,6 +168,7 @@ def _register_task(backend: BackendSettings, task: Task) -> None:
                 priority=priority_level(task.priority),
             )
             app.job_handlers[name].django_queues = queues
+            app.job_handlers[name].check_arguments = partial(TaskCall.check_for, task)
 
 
 def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
