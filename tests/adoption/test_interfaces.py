@@ -51,14 +51,14 @@ def test_documented_procedure_copies_production_to_staging(url, request, tmp_pat
     ok(*ENQUEUE)
     ok("worker", "--burst")
     before = read_tables(url)
-    dump_and_restore, backup, adopt = documented_commands("Copy production to staging")
+    dump_and_restore, backup, adopt, close_dead_letters = documented_commands("Copy production to staging")
     staging_url = f"sqlite:///{tmp_path}/staging.db"
     if is_postgres := opening.is_postgres(url):
         server = request.getfixturevalue("postgres")
         staging_url = server.url(name := server.create_database())
         request.addfinalizer(lambda: server.drop_database(name))
     configure(staging_url, "staging")
-    for line in [*(dump_and_restore if is_postgres else backup), *adopt]:
+    for line in [*(dump_and_restore if is_postgres else backup), *adopt, *close_dead_letters]:
         program, *arguments = shlex.split(Template(line).substitute(PRODUCTION_URL=url, STAGING_URL=staging_url))
         if program == "redrive":
             ok(*arguments)

@@ -7,6 +7,7 @@ import hashlib
 import hmac
 import json
 import os
+import shlex
 import sqlite3
 import stat
 from base64 import b64decode, b64encode
@@ -401,3 +402,20 @@ def test_event_payload_schemas_are_set_enforced_and_removed(folder: Path, local_
     for bad in ("{", '{"type": "nonsense"}', "[]", '{"$ref": "https://example.com/s"}', "@gone.json"):
         assert (run("schema", "set", "order.paid", bad).code, bad) == (2, bad)
     assert ok("schema", "set", "order.paid", "-", stdin="true").code == 0
+
+
+@pytest.mark.slow
+def test_failure_of_a_removed_destination_suggests_closing_only_its_dead_letters(local_receiver: Receiver) -> None:
+    local_receiver.answers["/refuses"] = 400
+    for tenant in ("acme", "zenith"):
+        add("crm", local_receiver.url("/refuses"), "--tenant", tenant)
+        ok("publish", "order.paid", "{}", "--event-id", "1", "--tenant", tenant)
+    ok("worker", "--until-idle")
+    ok("destination", "remove", "crm", "--tenant", "acme", "--reason", "left", "--yes")
+    (group,) = ok("failures", "--tenant", "acme", "-o", "json").json["items"]
+    suggestions, details = ok("failures", "--tenant", "acme").err, ok("failures", group["id"]).out
+    command = suggestions.rpartition("run: redrive ")[2].strip()
+    assert command in details
+    assert "redrive recover" not in suggestions + details
+    ok(*shlex.split(command), "--yes")
+    assert [letter["tenant"] for letter in ok("dead", "list", "-o", "jsonl").lines] == ["zenith"]

@@ -200,6 +200,7 @@ def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     plan = remote("plan", "create", *selection).json["id"]
     for subcommand in ("show", "items", "diff"):
         remote("plan", subcommand, plan)
+    assert f"redrive replay approve {plan}" in remote("show", plan).err
     remote("plan", "approve", plan, "--reason", "fine", code=4)  # who plans does not approve
     remote("plan", "reject", plan, "--reason", "no")
     remote("plan", "rules", "--approve-over", "never", "--reason", "trust")

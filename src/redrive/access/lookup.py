@@ -211,7 +211,7 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
         raise InvalidInput(
             f"tenants {', '.join(owners[:10])}{' and others' * (len(owners) > 10)} each have a destination {name!r}",
             param="tenant",
-            hint="add --tenant, or use the destination's ID; a filter such as --event-type can select all tenants",
+            hint="use the destination's ID, or pass --tenant (Python: tenant=...)",
         )
     return rows[0] if rows else None
 

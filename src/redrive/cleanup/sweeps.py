@@ -444,7 +444,7 @@ class Sweeps:
         """Put a sweep's archived rows back exactly. Records with a conflict stay in the archive. Safe to repeat.
 
         The restored rows are still expired. Running sweeps are stopped for their tenants, but the next sweep deletes
-        them again unless the policy is corrected.
+        them again unless the policy is corrected and the workers are restarted.
 
         Args:
             sweep: ID of a sweep whose policy had ``archive``.

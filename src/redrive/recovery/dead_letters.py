@@ -286,12 +286,13 @@ class DeadLetters:
                 )
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
+                allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
                 close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
                     hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
-                    + (close_hint if applied else "check with the receiver first, then pass --allow-in-doubt"),
+                    + (close_hint if applied else allow_hint),
                 )
             new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
             if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):

@@ -51,6 +51,15 @@ def test_policy_name_in_place_of_a_sweep_id_points_to_the_latest_sweep(shop: Sho
     assert shop.notes() == set()
 
 
+@pytest.mark.slow
+def test_restore_says_whether_the_policy_still_needs_correcting_and_to_restart_the_workers(shop: Shop) -> None:
+    unchanged = ok("sweep", "restore", SWEEP).err
+    shop.settings(ARCHIVED.replace('keep = "180d"', 'keep = "20y"'))
+    corrected = ok("sweep", "restore", SWEEP, "--reason", "mistake", "--yes").err
+    assert ["still expired" in warning for warning in (unchanged, corrected)] == [True, False]
+    assert all("restart" in warning for warning in (unchanged, corrected))
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("access", ["database", "api"])
 def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, access: str) -> None:

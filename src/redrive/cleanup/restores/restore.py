@@ -38,7 +38,11 @@ MAX_LISTED_CONFLICTS: Final = 100
 """Maximum number of conflicts that a report lists."""
 STILL_EXPIRED: Final = (
     "restored rows are still expired, so the next sweep deletes them again; "
-    "before it runs, correct or disable the policy, or place a legal hold"
+    "before it runs, correct or disable the policy and restart the workers, or place a legal hold"
+)
+_POLICY_CHANGED: Final = (
+    "the policy has changed since this sweep; restart every worker that started before the change, or its next sweep "
+    "deletes the restored rows again. To check what the new policy deletes, run: redrive sweep plan {policy}"
 )
 
 
@@ -160,6 +164,8 @@ class Restore:
             deletions = [TableWrite(table=table, event="DELETE", columns=()) for table in tables]
             ApplicationTriggers(db, deletions).check_deletions(tables)
         self._related_sweeps = self._find_related_sweeps(db)
+        swept_version = db.scalar(sa.select(SWEEP.c.policy_version).where(SWEEP.c.sweep == sweep))
+        self._warning = STILL_EXPIRED if swept_version == policy.version else _POLICY_CHANGED.format(policy=policy.name)
         self._previewed: set[Hashable] = set()
         """Keys of rows that a preview restored and rolled back. Later batches may still refer to them."""
         self._index = ArchiveIndex()
@@ -199,7 +205,7 @@ class Restore:
             references_cleared=counts["cleared"],
             conflicted=counts["conflicted"],
             conflicts=tuple(totals.conflicts),
-            warning=STILL_EXPIRED if counts["restored"] else None,
+            warning=self._warning if counts["restored"] else None,
             related_sweeps=self._related_sweeps,
             triggers=self._triggers,
         )

@@ -87,7 +87,9 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
     first = report.groups[0]
     tenant_option = "" if session.selected_tenant is None else f" --tenant {shlex.quote(session.selected_tenant)}"
     session.out.note(f"for details, run: redrive failures {first.id}{tenant_option}")
-    if first.dead or first.can_recover:
+    if first.cancel_command:
+        session.out.note(f"the destination was removed; to close its dead letters, run: {first.cancel_command}")
+    elif first.dead or first.can_recover:
         condition = "the cause seems fixed; to recover" if first.can_recover else "after fixing the cause"
         session.out.note(f"{condition}, run: redrive recover {first.id}{tenant_option}")
 
@@ -114,7 +116,10 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
         "trend": trend and f"{trend}; newly failed per 5 minutes: {series}",
         "example": group.example,
         "explain": f"redrive why --tenant {shlex.quote(group.name)}" if is_stuck else None,
+    }
+    commands = {
         "recover" if group.can_recover else "after the fix": group.recover_command,
         "resume" if group.paused else "pause": group.pause_command if group.paused or can_pause else None,
     }
+    rows |= {"close": group.cancel_command} if group.cancel_command else commands
     return [(label, text) for label, text in rows.items() if text]

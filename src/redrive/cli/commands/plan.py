@@ -19,6 +19,7 @@ from redrive.cli.commands.redrive_output import (
     build_pacing,
     build_selection,
     format_replay,
+    print_approval_steps,
     print_replay_change,
     replay_json,
     show_preview,
@@ -76,8 +77,9 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
         return 0
     session.out.line(format_replay(view, session.now()), style="bold")
     if view.awaits_approval:
-        session.out.note(f"a second person must approve it: redrive replay approve {view.id} --reason ...")
-    session.out.note(f"start it{' after approval' if view.awaits_approval else ''}: redrive replay start {view.id}")
+        print_approval_steps(session, view)
+    else:
+        session.out.note(f"start it: redrive replay start {view.id}")
     return 0
 
 

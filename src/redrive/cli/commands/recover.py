@@ -16,6 +16,7 @@ from redrive.cli.commands.redrive_output import (
     Mended,
     format_replay,
     is_interactive,
+    print_approval_steps,
     show_preview,
     show_tenants,
 )
@@ -180,8 +181,7 @@ def _print_replay(session: CliSession, replay: RedriveView) -> None:
         summary = format_replay(replay, session.now())
     output.line(summary, style="bold")
     if replay.awaits_approval:
-        output.note(f"an approver other than {replay.author} must run: redrive replay approve {replay.id} --reason ...")
-        output.note(f"then start it: redrive replay start {replay.id}")
+        print_approval_steps(session, replay)
         return
     with suppress(RedriveError):  # the recovery has started, so a failed query must not change the exit code
         for obstacle in session.backend().releases.obstacles(replay.id):

@@ -78,7 +78,9 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "have the name and ID of another replayed Celery task, but a different message: "
         "replay them by ID if they are separate work, or close them with redrive cancel ID --reason ..."
     ),
-    ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
+    ExclusionReason.DESTINATION_REMOVED: (
+        "have a destination that was removed: close them with redrive cancel ID --reason ..."
+    ),
     ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive cancel ID --reason ...",
     ExclusionReason.NOT_DELIVERED: "have not been delivered: if they failed, use redrive recover ID --reason ...",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
@@ -437,6 +439,15 @@ def print_replay_change(session: CliSession, view: RedriveView, text: str | None
         session.out.print_stderr(text or _status_text(session, view))
     else:
         session.out.document(replay_json(session, view))
+
+
+def print_approval_steps(session: CliSession, view: RedriveView) -> None:
+    """Print the commands that approve and start a plan, if it awaits approval."""
+    if view.awaits_approval and view.standing(session.now()) is ReplayState.PLANNED:
+        session.out.note(
+            f"an approver other than {view.author} must run: redrive replay approve {view.id} --reason ..."
+        )
+        session.out.note(f"then start it: redrive replay start {view.id}")
 
 
 def format_totals(view: RedriveView) -> str:

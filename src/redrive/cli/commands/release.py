@@ -17,6 +17,7 @@ from redrive.cli.commands.redrive_output import (
     Wait,
     format_replay,
     is_interactive,
+    print_approval_steps,
     print_replay_change,
     replay_exit_code,
     replay_json,
@@ -69,8 +70,7 @@ def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
         return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
     if session.out.is_table:
         session.out.line(format_replay(view, session.now()), style="bold")
-        session.out.note(f"a second person must approve it: redrive replay approve {view.id} --reason ...")
-        session.out.note(f"then start it: redrive replay start {view.id}")
+        print_approval_steps(session, view)
     else:
         session.out.document(replay_json(session, view))
     return 8  # the replay has not finished

@@ -8,7 +8,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.commands import delivery
-from redrive.cli.commands.redrive_output import format_replay
+from redrive.cli.commands.redrive_output import format_replay, print_approval_steps
 from redrive.cli.explain import entry_line
 from redrive.cli.session import CliSession
 
@@ -53,7 +53,9 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
     now = session.now()
     session.out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in entries])
     if subject.startswith("rdr_"):
-        session.out.note(format_replay(session.backend().plans.show(subject), now))
+        replay = session.backend().plans.show(subject)
+        session.out.note(format_replay(replay, now))
+        print_approval_steps(session, replay)
     elif subject.startswith("evt_"):
         destination_by_delivery = {
             str(entry.facts["delivery"]): str(entry.facts["destination"])

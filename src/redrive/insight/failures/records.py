@@ -11,6 +11,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import IMPORT_CATEGORIES
 from redrive.insight.health.stuck_tenants import StuckReason
 from redrive.ledger.records import Record
+from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 
 
 class FailureKind(enum.StrEnum):
@@ -159,6 +160,12 @@ class FailureGroup(Record):
         elif self.kind is not FailureKind.DESTINATION:
             options.append("--include-retryable")
         return f"redrive recover {' '.join(options)}" + (" --resume" if self.paused else "")
+
+    @property
+    def cancel_command(self) -> str | None:
+        """The command that closes the dead letters of a removed destination, which cannot be recovered. Else None."""
+        is_removed = self.kind is FailureKind.DESTINATION and REMOVED_SUFFIX in self.name
+        return f"redrive cancel --dead --destination {self.destination} --reason removed" if is_removed else None
 
     @property
     def pause_command(self) -> str:

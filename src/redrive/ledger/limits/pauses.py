@@ -154,7 +154,7 @@ def create_pause(
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
-                hint="use --replace to replace the existing pause, or resume the scope first",
+                hint="resume the scope first, or pass --replace (Python: replace=True) to replace the pause",
             )
         end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)
