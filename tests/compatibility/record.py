@@ -4,7 +4,8 @@
 
 The release's folder here holds what a user of it has written: programs, ``redrive.toml``, and the commands of
 ``session.txt``, each after a ``$``. All else in it is made here, with the release's own source from the repository's
-history. Its commit is that of ``releases.toml`` unless another one is given.
+history. Its commit is that of ``releases.toml`` unless another one is given. Without a ``session.txt``, only the
+interfaces are recorded.
 
 Sessions in subfolders are recorded by ``scenarios.py``.
 """
@@ -46,7 +47,9 @@ def main(version: str, commit: str | None = None) -> None:
     with TemporaryDirectory() as folder:
         source = Path(folder)
         extract(commit or commits()[version], source)
-        session(source, release_dir)
+        release_dir.mkdir(exist_ok=True)
+        if (release_dir / "session.txt").exists():
+            session(source, release_dir)
         if Version(version) >= FIRST_WITH_A_SURFACE:
             surface(source, release_dir, public_only=Version(version) > LAST_WITH_INTERNALS)
             typed = ROOT / "tests" / "typing" / f"api_{re.sub('[.+]', '_', version)}.py"

@@ -16,7 +16,7 @@ from redrive.cli.main import app
 ALL_RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
 RECORDS = [path for path in ALL_RECORDS if Version(path.parent.name) <= record.LAST_WITH_INTERNALS]
 PUBLIC_RECORDS = [path for path in ALL_RECORDS if path not in RECORDS]
-LAST_WITH_PUBLIC_PATHS = "13a99361abb8ed5cab709dd08c72af587ef6dd4a"
+LAST_WITH_PUBLIC_PATHS = record.commits()["0.8.0.dev0+13a9936"]
 """Every module path up to this commit is public. Later modules are internal unless they are documented."""
 
 _NIGHT = "jobs were given up after half a minute, and outlive a night now"

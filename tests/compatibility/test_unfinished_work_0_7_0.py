@@ -99,3 +99,19 @@ def test_unfinished_work_of_0_7_0_completes_after_a_ledger_copy(
     url, description = restore(RECORDING, tmp_path)
     migrate_and_copy(url, description, database)
     check_upgrade(database, description, tmp_path, monkeypatch, url)
+
+
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+@pytest.mark.parametrize("build", record.commits(since="0.8.0.dev0"))
+def test_unfinished_work_of_each_build_after_0_7_0_completes(
+    build: str, dialect: str, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each build runs the 0.7.0 session from its own source, so it needs no recording."""
+    source, project = tmp_path / "source", tmp_path / "project"
+    project.mkdir()
+    url = database if dialect == "postgresql" else f"sqlite:///{project}/shop.db"
+    record.extract(record.commits()[build], source)
+    transcript.lay_out(RECORDING, project)
+    commands = [step.command for step in transcript.read(RECORDING / "session.txt")]
+    transcript.play(commands, project, source / "src", {"REDRIVE_LEDGER": url})
+    check_upgrade(url, record.run(source, "evidence", url), project, monkeypatch, url)
