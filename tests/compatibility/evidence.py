@@ -38,6 +38,8 @@ def read(app: Redrive) -> dict[str, Any]:
         for destination in app.destinations.list()
     }
     snapshot["schemas"] = app.destinations.schemas()
+    if hasattr(app.destinations, "version_schemas"):
+        snapshot["version schemas"] = sorted(app.destinations.version_schemas().items())
     if hasattr(app, "limits"):
         snapshot["limits"] = [
             [limit.kind, limit.name, limit.rate, limit.max_waiting, limit.weight] for limit in app.limits.list()
@@ -59,6 +61,7 @@ def read(app: Redrive) -> dict[str, Any]:
         snapshot["endpoints"] = [
             {**endpoint.as_dict(), "rotation_overlaps": None}  # depends on the formats that the process declares
             for tenant in sorted({destination.tenant for destination in app.destinations.list()})
+            if tenant  # an internal destination has none
             for endpoint in app.endpoints(tenant).list()
         ]
     plain: dict[str, Any] = json.loads(json.dumps(snapshot))

@@ -45,6 +45,7 @@ NEEDS: Final = {
     "messages": Needs(("rabbitmq_url",)),
     "rehearse": Needs(("redis_url",)),
     "relay": Needs(("redis_url",)),
+    "sql": Needs(dialects=("postgresql",)),
 }
 
 

@@ -32,6 +32,7 @@ PROSE_FIELDS: Final = frozenset({"message", "hint", "text", "explanation", "deta
 SOMETIMES_PROSE: Final = frozenset(
     {"did", "what", "whose", "why", "value", "destinations", "notes", "problem", "remedy"}
     | {"title", "evidence", "change", "effect", "next_step", "over_limit", "cause", "changes", "warning"}
+    | {"swept_databases"}
 )
 """These fields hold either a code, which is compared, or a phrase, which is not."""
 HOST_DEPENDENT: Final = frozenset(

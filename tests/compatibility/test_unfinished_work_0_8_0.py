@@ -1,0 +1,102 @@
+"""The current code takes over the job types, channels, version schemas, endpoint keys and links that 0.8.0 left."""
+
+from __future__ import annotations
+
+import json
+import runpy
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+from tests.compatibility import evidence, record, transcript
+from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.support.cli_rig import receiver
+from tests.support.raw_sql import execute
+
+from redrive import AddressPolicy
+
+pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+RECORDING = record.HERE / "0.8.0"
+
+
+def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
+    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
+    before = json.loads(description)
+    waiting = {
+        delivery["key"]: name
+        for name, delivery in before.items()
+        if name.startswith("dlv_") and delivery["disposition"] == "waiting"
+    }
+    assert waiting.keys() == {"job", "channel", "valid", "invalid"}
+    (endpoint,) = (item for item in before["endpoints"] if item["tenant"] == "acme" and item["channels"])
+    ((link,),) = execute(shop_url, "SELECT url FROM portal_link")
+    monkeypatch.chdir(folder)
+    clock = soon_after(before)
+    with receiver() as server:
+        monkeypatch.setenv("REDRIVE_LEDGER", url)
+        monkeypatch.setenv("PORT", str(server.port))
+        shop = runpy.run_path(str(RECORDING / "shop.py"), run_name="shop")
+        if shop_url != url:
+            shop["NOTES"]["database"] = shop_url
+        with shop["build"](clock=clock)[0] as app:
+            app.init()
+            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            audit_report = app.audit.verify()
+            assert audit_report.ok, "the audit log spans two changes of the environment"
+            session = app.tokens.sign_in(link.partition("token=")[2], source="portal")
+            assert app.tokens.authenticate(session, source="portal").read_only
+
+            with shop["build"](clock=clock)[0] as web:  # accepts the recorded URL, and sends nothing
+                web.address_policy = AddressPolicy.build(
+                    ["127.0.0.0/8"], [urlsplit(endpoint["url"]).port], allow_http=True
+                )
+                options = {"event_types": ["task.*"], "channels": ["project-1"], "idempotency_key": "sign-up"}
+                assert web.endpoints("acme").create(endpoint["url"], **options).id == endpoint["id"]
+
+            app.endpoints("acme").update(endpoint["id"], url=server.url("/200"))
+            for destination in app.destinations.list():
+                if destination.name in ("jobs", "orders"):
+                    settings = replace(destination.settings, url=server.url("/200"))
+                    app.destinations.change(destination.destination_id, settings, tenant=destination.tenant)
+
+            assert app.publish("task.done", {"task": 4}, tenant="acme", channels=["project-2"]).deliveries == ()
+            (job_id,) = app.publish("jobs.mail", {"order": 4}, tenant="globex").deliveries
+            assert app.show(job_id).handler == "http/jobs.mail"
+            app.run(burst=True)
+
+            outcomes = {key: app.show(name).last_category for key, name in waiting.items()}
+            assert outcomes == {"job": "ok", "channel": "ok", "valid": "ok", "invalid": "payload_invalid"}
+            assert app.operations.verify().problems == ()
+            assert app.audit.verify(audit_report.checkpoint).ok
+
+    expected = [
+        {"type": "jobs.receipt", "version": None, "tenant": "globex", "data": {"order": 2}},
+        {"type": "jobs.mail", "version": None, "tenant": "globex", "data": {"order": 4}},
+        {"task": 3},
+        {"total": 5},
+    ]
+    assert sorted((json.loads(body) for _, _, body in server.seen), key=str) == sorted(expected, key=str)
+
+
+def test_unfinished_work_of_0_8_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    check_upgrade(url, description, tmp_path, monkeypatch, url)
+
+
+def test_unfinished_work_of_0_8_0_completes_on_postgres(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with psycopg.connect(database) as connection:
+        connection.execute((RECORDING / "postgresql.sql").read_bytes())
+    description = (RECORDING / "postgresql.json").read_text(encoding="utf-8")
+    check_upgrade(database, description, tmp_path, monkeypatch, database)
+
+
+def test_unfinished_work_of_0_8_0_completes_after_a_ledger_copy(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    migrate_and_copy(url, description, database)
+    check_upgrade(database, description, tmp_path, monkeypatch, url)
