@@ -50,6 +50,11 @@ ON_PURPOSE: dict[str, str] = {
 """What was changed on purpose, as the failing test names it (``Redrive.enqueue key``), and why."""
 
 
+def allowed_changes(version: str) -> set[str]:
+    """Return the signatures that have changed on purpose since a build. 0.8.0 already has all of these changes."""
+    return set(_SAME_AS_ENQUEUE) if Version(version) < Version("0.8.0") else set()
+
+
 def current_library(library: str) -> str:
     """This release's library, as far as the users of an earlier one know it."""
     tree = ast.parse(library)
@@ -88,7 +93,7 @@ def test_released_python_and_cli_interfaces_are_unchanged() -> None:
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("path", PUBLIC_RECORDS, ids=lambda path: path.parent.name)
 def test_public_interfaces_of_releases_since_0_6_0_are_unchanged(path: Path) -> None:
-    assert changes_since(path.parent).keys() <= _SAME_AS_ENQUEUE.keys()
+    assert changes_since(path.parent).keys() <= allowed_changes(path.parent.name)
 
 
 @pytest.mark.slow
@@ -111,7 +116,7 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
     record.extract(record.commits()[version], tmp_path / "source")
     record.surface(tmp_path / "source", tmp_path, public_only=public_only)
     allowed = set() if public_only else {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES, "redrive tune --target"}
-    assert changes_since(tmp_path).keys() <= allowed | _SAME_AS_ENQUEUE.keys()
+    assert changes_since(tmp_path).keys() <= allowed | allowed_changes(version)
 
 
 def git(*arguments: str) -> str:
