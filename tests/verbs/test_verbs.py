@@ -46,6 +46,14 @@ def test_pause_by_name_stops_webhooks_until_resume(rig, backend):
     assert rig.work() == 3
 
 
+def test_pause_takes_an_unused_name_only_as_is(backend):
+    for kind in ("handler", "tenant", "destination"):
+        with pytest.raises(NotFound):
+            backend.pause(**{kind: "future"}, reason="before the launch")
+        assert backend.pause(**{kind: "future"}, as_is=True, reason="before the launch").name == "future"
+        assert backend.resume(**{kind: "future"}, reason="launched").ended == "pause"
+
+
 def test_resume_enables_a_disabled_destination_only_with_force(rig, backend):
     rig.app.destinations.disable("crm", tenant="globex", reason="the customer asked")
     backend.pause(destination="crm", reason="maintenance")

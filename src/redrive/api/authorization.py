@@ -206,7 +206,10 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
     "properties": {
         "kind": {"type": "string", "enum": list(_GATE_KINDS)},
         "name": {"type": "string", "maxLength": 200},
-        "as_is": {"type": "boolean", "description": "Select the job destination with this name, even if it is unused."},
+        "as_is": {
+            "type": "boolean",
+            "description": "Accept an unused name. Selects a job destination, not a webhook.",
+        },
     },
     "required": ["kind"],
     "additionalProperties": False,

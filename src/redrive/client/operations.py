@@ -218,11 +218,11 @@ class RemoteNaming(RemoteService):
         return {destination_id: name for destination_id, (_, name) in self.destinations(actor).items()}
 
     def resolve(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> ResolvedScopes:
-        """Resolve a destination name within ``tenant``. Any other scope is returned unchanged."""
+        """Resolve a destination name within ``tenant``. With ``as_is``, the server accepts an unused name."""
         if gate.kind is GateKind.DESTINATION and tenant is not None:
             path = format_path("/destinations/{destination}", destination=gate.name)
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
-        elif gate.kind is GateKind.DESTINATION and as_is:
+        elif as_is and gate.kind is not GateKind.ALL:
             gate = LiteralGate(*gate)
         # Report the scope as known, with no similar name to suggest and no clash with a job destination's name.
         return ResolvedScopes((gate,), (True,), None, False)
