@@ -246,3 +246,4 @@ CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_1(of_lane int, flows bigint[],
 RETURNS boolean LANGUAGE sql AS $$
   SELECT false
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.unpark_quotas_1 TO PUBLIC;
