@@ -56,7 +56,7 @@ def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_fil
     attachment.parent.mkdir()
     attachment.touch()
     policy = Path("redrive.toml")
-    policy.write_text(policy.read_text().replace('"20y"', '"20d"').replace('archive = "30d"\n', ""))
+    policy.write_text(policy.read_text().replace('"20y"', '"10d"').replace('archive = "30d"\n', ""))
     for command in ("sweep install", "sweep run notes", "worker --burst"):
         reader.enter(f"redrive {command} --app shop:app")
     assert not attachment.exists()

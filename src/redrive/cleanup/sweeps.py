@@ -43,6 +43,7 @@ from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.runs.cancellation import cancel_sweep, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
+from redrive.cleanup.runs.withdrawn_versions import describe_withdrawal, reinstate_version, withdraw_version
 from redrive.cleanup.selection.impact import Impact, short_period
 from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
@@ -329,13 +330,14 @@ class Sweeps:
         return sweep_view
 
     def _confirmation_reason(self, policy: RetentionPolicy, due_at: int) -> str | None:
-        """Return why a sweep needs confirmation, or None. ``max_share`` caps the fraction of rows it may remove."""
-        return None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
+        """Return why a sweep needs confirmation: a restore withdrew its policy's version, or it exceeds max_share."""
+        excess = None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
+        return self._ledger().read_sync(lambda tx: describe_withdrawal(tx, policy)) or excess
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
     @translate_errors()
     def confirm(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
-        """Start a sweep that ``max_share`` stopped, and record the actor, reason and row counts in the audit log.
+        """Start a sweep that awaits confirmation, and record the actor, reason and row counts in the audit log.
 
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
@@ -347,6 +349,7 @@ class Sweeps:
         counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}
         # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
         self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
+        self._ledger().transact_sync(lambda tx, now: reinstate_version(tx, now, policy, actor, reason))
         with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
             confirmation.confirm_sweep(db, policy, sweep)
         return self.show(admit_sweep(target, policy, due_at, self._now, self._queue))
@@ -444,7 +447,7 @@ class Sweeps:
         """Put a sweep's archived rows back exactly. Records with a conflict stay in the archive. Safe to repeat.
 
         The restored rows are still expired. Running sweeps are stopped for their tenants, but the next sweep deletes
-        them again unless the policy is corrected and the workers are restarted.
+        them again unless the policy is corrected. If it was, sweeps with its earlier version wait for confirmation.
 
         Args:
             sweep: ID of a sweep whose policy had ``archive``.
@@ -482,6 +485,10 @@ class Sweeps:
             restore = Restore(db, policy, sweep, tenants, options, preview=False)
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
         self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options.audit_details()))
+        if version := restore.earlier_version:
+            self._ledger().transact_sync(
+                lambda tx, now: withdraw_version(tx, now, policy.name, version, sweep, actor, reason)
+            )
         stopped_count = stop_partitions(target, sweep, tenants, restore.deleting_policies(), self._now())
         report = restore.run(target)
         counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -279,6 +280,26 @@ def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
     rows = target.rows(policy)
     with target.write_transaction() as db:
         return process_batch(db, rows, policy, delivery, 0, size, app.ledger.estimate)
+
+
+@pytest.mark.slow
+@pytest.mark.promise("sweep-restore-kept")
+def test_worker_with_the_uncorrected_policy_deletes_restored_rows_only_after_confirmation(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "keep": "30y"}) as corrected:
+        corrected.sweeps.restore(run_sweep(outdated), reason="wrong period")
+        repeated = outdated.sweeps.run("notes", AT + timedelta(minutes=1))
+        outdated.run(burst=True)
+        assert (repeated.awaits_confirmation, swept.notes()) == (True, [1, 2, 3])
+        with pytest.raises(Conflict):
+            corrected.sweeps.confirm(repeated.id, reason="not the deployed policy")
+
+        outdated.sweeps.confirm(repeated.id, reason="changed the policy back")
+        outdated.run(burst=True)
+        assert swept.notes() == []
+        outdated.sweeps.restore(repeated.id, reason="the policy is unchanged")
+        assert not outdated.sweeps.run("notes", AT + timedelta(minutes=2)).awaits_confirmation
 
 
 @pytest.mark.slow

@@ -79,7 +79,7 @@ class SweepView(Record):
     blocked: int = 0
     """Expired rows that were kept because another row refers to them, or because a child has not expired."""
     awaits_confirmation: bool = False
-    """Whether the sweep exceeds ``max_share``. It deletes nothing until it is confirmed."""
+    """Whether the sweep deletes nothing until it is confirmed, usually because it exceeds ``max_share``."""
     problem: str | None = None
     """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
     archive: ArchiveView | None = None
@@ -152,7 +152,7 @@ def load_sweep(db: Connection, sweep: str) -> Any:
 
 
 def awaits_confirmation(row: Any) -> bool:
-    """Return whether a sweep awaits confirmation because it would remove more of a table than ``max_share`` allows.
+    """Return whether a sweep awaits confirmation, for example because it exceeds ``max_share``.
 
     This is stored as a cancellation without an actor, which needs no new column and stops workers of older releases.
     """

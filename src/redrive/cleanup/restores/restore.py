@@ -41,8 +41,8 @@ STILL_EXPIRED: Final = (
     "before it runs, correct or disable the policy and restart the workers, or place a legal hold"
 )
 _POLICY_CHANGED: Final = (
-    "the policy has changed since this sweep; restart every worker that started before the change, or its next sweep "
-    "deletes the restored rows again. To check what the new policy deletes, run: redrive sweep plan {policy}"
+    "the policy has changed since this sweep; restart every worker that started before the change, or its sweeps "
+    "will wait for confirmation. To check what the new policy deletes, run: redrive sweep plan {policy}"
 )
 
 
@@ -165,7 +165,9 @@ class Restore:
             ApplicationTriggers(db, deletions).check_deletions(tables)
         self._related_sweeps = self._find_related_sweeps(db)
         swept_version = db.scalar(sa.select(SWEEP.c.policy_version).where(SWEEP.c.sweep == sweep))
-        self._warning = STILL_EXPIRED if swept_version == policy.version else _POLICY_CHANGED.format(policy=policy.name)
+        self.earlier_version: str | None = None if swept_version == policy.version else swept_version
+        """The version of the policy that the sweep used, if the policy has changed since."""
+        self._warning = _POLICY_CHANGED.format(policy=policy.name) if self.earlier_version else STILL_EXPIRED
         self._previewed: set[Hashable] = set()
         """Keys of rows that a preview restored and rolled back. Later batches may still refer to them."""
         self._index = ArchiveIndex()

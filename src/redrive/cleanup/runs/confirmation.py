@@ -1,4 +1,4 @@
-"""State changes of a sweep that exceeds ``max_share``. See ``awaits_confirmation`` in ``reports/report.py``."""
+"""State changes of a sweep that needs confirmation. See ``awaits_confirmation`` in ``reports/report.py``."""
 
 from __future__ import annotations
 

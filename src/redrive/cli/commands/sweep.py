@@ -174,7 +174,7 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
 
 
 def confirm(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
-    """Allow a sweep that exceeds max_share to delete its rows. Recorded in the audit log."""
+    """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log."""
     check_reason(reason)
     _refuse_other_tenants(session, sweep.partition(":")[0])
     _print_summary(session, _sweeps(session).confirm(sweep, reason=reason, actor=session.actor))
