@@ -303,6 +303,7 @@ def test_policy_check_warns_when_deleting_child_rows_would_cascade_to_another_ta
         "CREATE INDEX item_line ON item (line)",
     )
     shop.settings(f'{POLICY}children = [{{ table = "line", column = "note" }}]\n')
+    ok("sweep", "install")
     (finding,) = run("retention", "check", "-o", "json").json["items"]
     assert (finding["stops"], "item" in finding["what"]) == (False, True)
 

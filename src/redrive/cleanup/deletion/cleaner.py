@@ -68,17 +68,25 @@ _log = logging.getLogger("redrive.cleanup")
 class Refused(Permanent):
     """The rows cannot be deleted, for example because of a constraint."""
 
+    __module__ = "redrive.cleanup.cleaner"  # stored on attempts as the error class
+
 
 class Hindered(Retry):
     """The batch was rolled back because of a problem in the swept database, such as a missing trigger."""
+
+    __module__ = "redrive.cleanup.cleaner"  # stored on attempts as the error class
 
 
 class UnknownPolicy(Retry):
     """The worker's application does not define the retention policy."""
 
+    __module__ = "redrive.cleanup.cleaner"  # stored on attempts as the error class
+
 
 class UnknownSweep(Retry):
     """The sweep is not in the swept database: it belongs to another application, or a backup was restored."""
+
+    __module__ = "redrive.cleanup.cleaner"  # stored on attempts as the error class
 
 
 class Undone(Exception):

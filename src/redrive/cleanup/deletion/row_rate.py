@@ -23,6 +23,8 @@ MIN_WAIT_US: Final = 1_010_000
 class Throttled(Snooze):
     """The policy's rate allows no more rows for now. All of its partitions wait, without using attempts or slots."""
 
+    __module__ = "redrive.cleanup.row_rate"  # stored on attempts as the error class
+
     def __init__(self, wait_us: int) -> None:
         super().__init__(timedelta(microseconds=max(wait_us, MIN_WAIT_US)))
         self.block = True

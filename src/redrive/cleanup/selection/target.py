@@ -46,6 +46,8 @@ _READ_ONLY_OPTION: Final = "redrive_reads"
 class SweptDatabaseError(RedriveError):
     """The swept database is unreachable or rejected a statement."""
 
+    __module__ = "redrive.cleanup.target"  # stored on attempts as the error class
+
     code = "swept_database"
     http_status = 503
 
