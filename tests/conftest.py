@@ -8,7 +8,7 @@ import os
 import re
 import sys
 from collections.abc import Generator, Iterator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -90,7 +90,13 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Sets aside what is there, the tests above all, as each worker would that a test starts."""
+    """Freeze the collected tests once, instead of in each worker that a test starts.
+
+    Workers leave a frozen heap alone, but detect it by counting its objects, which takes longer than most tests.
+    """
+    from redrive.runtime import runner
+
+    runner.reduce_gc_frequency = nullcontext
     gc.collect()
     gc.freeze()
 

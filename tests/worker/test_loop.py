@@ -32,6 +32,7 @@ from tests.support.worker_time import record_calls
 from redrive import UNIQUE, Context, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.errors import ConfigError
+from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.worker.engine import Worker
 from redrive.worker.settings import WorkerSettings
 
@@ -405,8 +406,9 @@ def test_garbage_from_failed_jobs_is_collected(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("worker-garbage")
-def test_a_worker_leaves_the_garbage_collector_as_it_was(tmp_path: Path) -> None:
-    gc.unfreeze()  # what conftest.py has set aside
+def test_a_worker_leaves_the_garbage_collector_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.runtime.runner.reduce_gc_frequency", reduce_gc_frequency)  # undo conftest.py
+    gc.unfreeze()
     before = gc.get_threshold(), gc.get_freeze_count()
     try:
         with make_app(tmp_path) as app:

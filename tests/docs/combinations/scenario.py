@@ -5,7 +5,18 @@ import json
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from redrive import UNIQUE, AddressPolicy, DestinationSettings, JobSpec, NotFound, Permanent, Policy, Redrive, Retry
+from redrive import (
+    UNIQUE,
+    AddressPolicy,
+    DestinationSettings,
+    JobSpec,
+    NotFound,
+    Permanent,
+    Policy,
+    Redrive,
+    Retry,
+    WorkerSettings,
+)
 from redrive.domain.units import SECOND
 from redrive.testing.inbox import SandboxReceiver
 
@@ -31,7 +42,7 @@ class JobScenario:
 
     def __init__(self, url, clock, **settings):
         self.clock = clock
-        self.app = Redrive(url, environment="test", clock=clock, **settings)
+        self.app = Redrive(url, environment="test", clock=clock, worker=WorkerSettings(solo_children=0), **settings)
         self.app.init()
         for name in (SUBJECT, "other"):
             self.app.handler(name, policy=POLICY, store_result=True)(self._handle)
