@@ -27,6 +27,11 @@ ON_PURPOSE = {
     "--key task-7 -o json`: items[0].envelope_version was 1, and is 4": "0.6.0 must not rebuild a captured task",
     "rows.attempt was 2, and is 3": "an imported message's failure is stored as an attempt",
     "rows.foreign_queue was 1, and is 2": "an import also records which queues share the dead-letter queue",
+    "rows.maintenance was 0, and is 1": "workers record their ledger's file, which tells the original from a copy",
+    "handler was 'django.default', and is 'tasks.export'": "each Django task has its own handler",
+    "normal!, low!, by payload, ada, new', and is 'finished, async, high!, by payload, normal!, low!, ada, new'": (
+        "a queue's own handler takes turns with the handlers of its tasks"
+    ),
     **dict.fromkeys(
         (f"--tenant globex -o json`: {part}[0].state was 'inactive', and is 'failing'" for part in ("items", "totals")),
         "a dead letter that stops a sequence is not inactive",
