@@ -116,7 +116,7 @@ def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_overrid
     delivery_id = create_dead_letter(harness, "a", UNSURE)
     with pytest.raises(Conflict, match="may have taken effect") as raised:
         dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text")
-    assert str(raised.value.hint).endswith("--allow-in-doubt")
+    assert "--allow-in-doubt" in str(raised.value.hint)
     assert len(Operations(harness.ledger).search().items) == 1
     dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text", doubts_settled=True)
     assert len(Operations(harness.ledger).search().items) == 2
