@@ -413,10 +413,10 @@ def test_dead_count_agrees_with_dead_list(folder: Path) -> None:
 
 @pytest.mark.slow
 def test_show_prints_the_payload_only_on_request(folder: Path) -> None:
-    delivery = enqueue({"card": "4242"}, "k")
+    delivery = enqueue({"card": "4242 4242"}, "k")
     result = ok("delivery", "show", delivery)
-    assert "4242" not in result.out + ok("delivery", "show", delivery, "-o", "json").out
-    assert call("delivery", "show", delivery, "--payload", cwd=folder).out == '{"card":"4242"}'
+    assert "4242 4242" not in result.out + ok("delivery", "show", delivery, "-o", "json").out
+    assert call("delivery", "show", delivery, "--payload", cwd=folder).out == '{"card":"4242 4242"}'
     for bad, code in ((f"{delivery[:-3]}000", 1), ("dlv_x", 2), ("nonsense", 2)):
         assert run("delivery", "show", bad).code == code
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import itertools
+import re
 from typing import Any
 
 import pytest
@@ -202,5 +203,6 @@ def test_sweep_stores_no_row_data_credentials_or_urls(shop: Shop, monkeypatch: p
             )
     assert {"delivery", "audit", "redrive_sweep", "redrive_partition", "redrive_receipt"} <= set(contents)
     assert SWEEP in contents["redrive_partition"]
-    forbidden = ("planted", "707000", "://", "SHOP_DATABASE")
-    assert {table: text for table, text in contents.items() if any(word in text for word in forbidden)} == {}
+    # A row's key counts only as a whole number: timestamps and digests can contain the same digits.
+    forbidden = re.compile(r"planted|(?<![0-9a-f])707000\d(?![0-9a-f])|://|SHOP_DATABASE")
+    assert {table: text for table, text in contents.items() if forbidden.search(text)} == {}
