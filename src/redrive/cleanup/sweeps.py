@@ -387,8 +387,16 @@ class Sweeps:
                 confirmation.request_again(db, sweep, stop_reason)
             self._audit("sweep.resumed", sweep, reason, actor)
             return self.show(sweep)
+        if self._ledger().read_sync(lambda tx: describe_withdrawal(tx, policy)):
+            message = f"this process has a version of the policy {policy.name} that a restore has withdrawn"
+            hint = f"restart it with the corrected policy, or start a new sweep: redrive sweep run {policy.name}"
+            raise Conflict(message, param="sweep", hint=hint)
         reopen_sweep(target, sweep)
         self._audit("sweep.resumed", sweep, reason, actor)
+        with target.read_transaction() as db:
+            is_reopened = load_sweep(db, sweep).admitted_at is None
+        if is_reopened:  # before its partitions are enqueued, because a worker may still have a shorter period
+            self.cleaner.narrow_cutoff(target, policy, sweep)
         return self.show(admit_sweep(target, policy, row.due_at, self._now, self._queue))
 
     # The archive.

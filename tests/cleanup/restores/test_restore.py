@@ -303,6 +303,24 @@ def test_worker_with_the_uncorrected_policy_deletes_restored_rows_only_after_con
 
 
 @pytest.mark.slow
+@pytest.mark.promise("sweep-restore-kept")
+def test_resumed_sweep_keeps_restored_rows_on_a_worker_with_the_uncorrected_period(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "keep": "30y"}) as corrected:
+        sweep = outdated.sweeps.run("notes", AT).id
+        run_batch(outdated, sweep, "acme", 2)
+        assert corrected.sweeps.restore(sweep, reason="wrong period").stopped_partitions == 1
+        with pytest.raises(Conflict):
+            outdated.sweeps.resume(sweep)
+
+        assert corrected.sweeps.resume(sweep).ended_at is None
+        outdated.run(burst=True)
+        assert corrected.sweeps.show(sweep).ended_at is not None
+        assert (swept.notes(), corrected.sweeps.verify(sweep).problems) == ([1, 2, 3], ())
+
+
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_restoring_a_tenant_stops_its_running_sweep_and_is_audited(swept: Swept) -> None:
     swept.make()

@@ -174,7 +174,7 @@ class Cleaner:
 
         Raises :class:`Undone` if a full pass selects rows but removes none.
         """
-        self._narrow_cutoff(target, policy, sweep)
+        self.narrow_cutoff(target, policy, sweep)
         is_full_pass, selected, deleted = False, 0, 0  # for the current pass
 
         def count_pending_rows(limit: int) -> int:
@@ -210,7 +210,7 @@ class Cleaner:
                 is_full_pass, selected, deleted = True, 0, 0
             time.sleep(PAUSE_RATIO * (time.monotonic() - started_s))
 
-    def _narrow_cutoff(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
+    def narrow_cutoff(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.
 
         The stored cutoff also binds workers that still have the old policy. Runs once per sweep and policy version.
