@@ -35,22 +35,15 @@ LEFT JOIN {schema}.destination d ON d.destination_id = c.destination AND (c.hand
 GROUP BY c.counter, c.handler, c.destination, d.tenant, d.name, c.detail
 ORDER BY c.counter COLLATE "C", c.handler COLLATE "C", c.destination COLLATE "C", c.detail COLLATE "C"
 
--- name: metrics_totals (postgres)
--- Total deliveries enqueued and dead letters created, from server statistics. They include rolled-back inserts, and reset
--- after a server crash.
-SELECT pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint,
-       pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
-
--- name: metrics_totals (sqlite)
--- Seqs have no gaps. Dead letters need a counter, because SQLite reuses the highest row numbers after a purge.
-SELECT (SELECT coalesce(max(seq), 0) FROM identity),
-       (SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths')
-
 -- name: metrics_live (postgres)
--- Count waiting and leased deliveries. Above the cap, use the server's estimate of the index size. $1 cap
+-- Count waiting and leased deliveries. Above the cap, use the server's estimate of the index size. The totals of
+-- deliveries enqueued and dead letters created follow. They come from server statistics, so they include rolled-back
+-- inserts, and reset after a server crash. $1 cap
 SELECT CASE WHEN counted < $1::bigint THEN counted
             ELSE greatest(counted, (SELECT reltuples::bigint FROM pg_class
-                                    WHERE oid = '{schema}.delivery_state_ends'::regclass)) END
+                                    WHERE oid = '{schema}.delivery_state_ends'::regclass)) END,
+       pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint,
+       pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
 FROM (
   SELECT count(*) AS counted FROM (
     SELECT 1 FROM {schema}.delivery_state WHERE disposition <= 1
@@ -59,7 +52,10 @@ FROM (
 ) AS n
 
 -- name: metrics_live (sqlite)
-SELECT count(*) FROM (
+-- Seqs have no gaps. Dead letters need a counter, because SQLite reuses the highest row numbers after a purge.
+SELECT count(*), (SELECT coalesce(max(seq), 0) FROM identity),
+       (SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths')
+FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
 )
 

@@ -90,12 +90,12 @@ def read(tx: Tx, estimate: int) -> Gauges:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
     worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
-    created, deaths = tx.rows(sql("metrics_totals"))[0]
+    live, created, deaths = tx.rows(sql("metrics_live"), (cap,))[0]
     return Gauges(
         now_at=now,
         environment=environment,
         schema_version=schema,
-        live=tx.rows(sql("metrics_live"), (cap,))[0][0],
+        live=live,
         held=tx.rows(sql("metrics_held"), (cap,))[0][0],
         dead_letters=dead_letters,
         oldest_dead_us=0 if oldest_dead_at is None else max(0, now - oldest_dead_at),
