@@ -2,7 +2,8 @@
 -- Each organization has 10 customers and 100 invoices. The first 12 have expired, and each row refers to the rows
 -- with its own number. `organization_count` is a setting.
 
-CREATE FUNCTION uuid_of(number integer) RETURNS uuid IMMUTABLE RETURN CAST(md5(CAST(number AS text)) AS uuid);
+CREATE FUNCTION uuid_of(number integer) RETURNS uuid IMMUTABLE LANGUAGE sql
+AS 'SELECT CAST(md5(CAST(number AS text)) AS uuid)';
 
 CREATE TABLE organizations (id uuid PRIMARY KEY);
 CREATE TABLE customers (
