@@ -7,7 +7,7 @@ import itertools
 import logging
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -208,3 +208,25 @@ def test_lease_recovery_repeats_until_no_expired_lease_is_left() -> None:
         )
     )
     assert remaining_counts == [2, 1, 0]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_loops_stop_although_a_run_loses_its_cancellation(fails):
+    async def main():
+        started = asyncio.Event()
+
+        async def lose_cancellation():
+            started.set()
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            if fails:
+                raise ConnectionError
+            return DutyResult(rest_s=3600)
+
+        task = asyncio.create_task(Maintenance([MaintenanceTask("job", 0.001, lose_cancellation)], lambda: 0.5).run())
+        await started.wait()
+        task.cancel()
+        await asyncio.wait([task], timeout=10)
+        assert task.cancelled()
+
+    asyncio.run(main())

@@ -114,18 +114,22 @@ class Maintenance:
         """Repeat every task until cancelled, then wait for them to stop."""
         threads, context = DaemonExecutor(max(len(self._jobs), 1), "redrive-duty"), contextvars.copy_context()
         context.run(_reused_threads.set, threads)
+        # A run can lose its cancellation, as ``asyncio.wait_for`` does on Python 3.11. The loops therefore also check
+        # this future, which is cancelled before they are.
+        running: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.TaskGroup() as tasks:
                 for job in self._jobs:
-                    tasks.create_task(self._repeat(job), context=context.copy())
+                    tasks.create_task(self._repeat(job, running), context=context.copy())
+                await running
         finally:
             threads.shutdown(wait=False)
             await asyncio.gather(*(job.close() for job in self._jobs if job.close is not None))
 
-    async def _repeat(self, job: MaintenanceTask) -> None:
+    async def _repeat(self, job: MaintenanceTask, running: asyncio.Future[None]) -> None:
         failures = FailureStreak(job.name, self._random)
         pause_s = min(job.every_s, START_DELAY_S) * (0.5 + self._random())
-        while True:
+        while not running.cancelled():
             await _wait(pause_s, job.urgent)
             pause_s = job.every_s * (0.5 + self._random())
             try:
@@ -134,7 +138,7 @@ class Maintenance:
                 pause_s = max(pause_s, failures.record_failure(exc))
                 continue
             failures.record_success()
-            if isinstance(result, DutyResult):
+            if isinstance(result, DutyResult) and not running.cancelled():
                 if result.rest_s:
                     await asyncio.sleep(result.rest_s)
                 pause_s = pause_s if result.again_s is None else result.again_s
