@@ -59,7 +59,9 @@ class Backlog:
         self.started.append(number)
         self.running += 1
         self.peak = max(self.peak, self.running)
-        await (self.release.wait() if len(self.started) > QUICK_COUNT else asyncio.sleep(0))
+        if len(self.started) > QUICK_COUNT:
+            await self.release.wait()
+        await asyncio.sleep(0)  # jobs that start together overlap, and so count towards the peak
         self.running -= 1
 
     def count(self, condition: str) -> int:
