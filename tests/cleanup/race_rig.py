@@ -43,3 +43,13 @@ def uncommitted_change(shop: Shop, change: sa.Executable) -> Iterator[None]:
             yield
         db.commit()
         worker.join()
+
+
+def partition_notes(shop: Shop) -> None:
+    """Make ``note`` a partitioned table, in which batches find their rows again by key instead of by ``ctid``."""
+    shop.do(
+        "ALTER TABLE note RENAME TO first_notes",
+        "CREATE TABLE note (LIKE first_notes INCLUDING ALL) PARTITION BY RANGE (id)",
+        "ALTER TABLE note ATTACH PARTITION first_notes DEFAULT",
+    )
+    ok("sweep", "install")

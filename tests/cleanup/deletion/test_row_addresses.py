@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 import sqlalchemy as sa
+from tests.cleanup.race_rig import partition_notes, uncommitted_change
 from tests.cleanup.race_rig import shop as shop
-from tests.cleanup.race_rig import uncommitted_change
 from tests.support.cleanup_rig import AT, Shop
 from tests.support.cli_rig import ok
 from tests.support.managed_database import ManagedDatabase
@@ -26,12 +26,7 @@ UPDATES = {"age": ("created_at = now()", {1}), "key": ("id = 7", {7}), "nothing"
 def test_concurrent_update_is_respected(shop: Shop, table: str, update: str) -> None:
     change, remaining = UPDATES[update]
     if table == "partitioned":
-        shop.do(
-            "ALTER TABLE note RENAME TO first_notes",
-            "CREATE TABLE note (LIKE first_notes INCLUDING ALL) PARTITION BY RANGE (id)",
-            "ALTER TABLE note ATTACH PARTITION first_notes DEFAULT",
-        )
-        ok("sweep", "install")
+        partition_notes(shop)
     shop.add("acme", 200, 2)
     shop.place("acme", 7)
     ok("sweep", "run", "notes", "--at", AT)

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.cleanup.race_rig import NOTES, uncommitted_change
+from tests.cleanup.race_rig import NOTES, partition_notes, uncommitted_change
 from tests.cleanup.race_rig import shop as shop
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop
 from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
@@ -159,7 +159,10 @@ def test_row_whose_timestamp_is_updated_during_a_sweep_is_not_deleted(shop: Shop
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted(shop: Shop) -> None:
+@pytest.mark.parametrize("table", ["plain", "partitioned"])
+def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted(shop: Shop, table: str) -> None:
+    if table == "partitioned":
+        partition_notes(shop)
     shop.do("ALTER TABLE note ADD COLUMN customer INTEGER")
     moved, held, free = shop.add("acme", 200, 3)
     shop.do(f"UPDATE note SET customer = id + {7 - held}")
