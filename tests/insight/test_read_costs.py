@@ -17,6 +17,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.insight.metrics import render_metrics
 from redrive.insight.overview import Overview
+from redrive.insight.why import Insight
 from redrive.ledger.records import Count
 from redrive.ledger.stats import fleet, throttled
 from redrive.ledger.tables import destinations
@@ -118,8 +119,9 @@ def test_round_trips_do_not_grow_with_restricted_tenants_or_handlers(database: s
             few = {name: round_trips(read) for name, read in reads.items()}
             restrict(range(3, 60))
             many = {name: round_trips(read) for name, read in reads.items()}
-            code = "paused" if restriction == "pause" else "overload"
-            assert sum(total.blockers for total in app.insight.health().totals if total.code == code) >= 50
+        harness.pass_time(40 * SECOND)  # an overload lasts a minute, which a slow run can exceed on the server's clock
+        code = "paused" if restriction == "pause" else "overload"
+        assert sum(total.blockers for total in Insight(harness.ledger).health().totals if total.code == code) >= 50
         for name, limit in MAX_ROUND_TRIPS.items():
             # With few tenants, two lookups of a survey can have the same parameters and share a result.
             assert many[name] <= min(few[name] + 2, limit), (few, many)
