@@ -14,3 +14,6 @@ CELERY_BROKER_URL = os.environ["BILLING_BROKER"]
 if os.environ["BILLING_POOL"] == "threads" and CELERY_BROKER_URL.startswith("amqp"):
     # After reconnecting, Celery restores its prefetch count from a pool thread, and can hang even without capture.
     CELERY_WORKER_ENABLE_PREFETCH_COUNT_REDUCTION = False
+if CELERY_BROKER_URL.startswith("amqp"):
+    # Celery exits if it reconnects before RabbitMQ has deleted its exclusive queue for remote control.
+    CELERY_WORKER_ENABLE_REMOTE_CONTROL = False
