@@ -24,6 +24,7 @@ from redrive.cleanup.database.archive_tables import tables_for
 from redrive.cleanup.database.tables import check_installed
 from redrive.cleanup.deletion.cleaner import Cleaner
 from redrive.cleanup.deletion.removal import first_statement
+from redrive.cleanup.deletion.withdrawn_versions import describe_withdrawal, reinstate_version, withdraw_version
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports import ledger_retention, listing, report
 from redrive.cleanup.reports.forecast import Forecast, forecast
@@ -43,7 +44,6 @@ from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.runs.cancellation import cancel_sweep, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
-from redrive.cleanup.runs.withdrawn_versions import describe_withdrawal, reinstate_version, withdraw_version
 from redrive.cleanup.selection.impact import Impact, short_period
 from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors

@@ -12,7 +12,7 @@ from tests.cleanup.archive_support import ARCHIVED, AT, add_lines, add_notes, co
 from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
-from redrive.cleanup.deletion.batch import process_batch
+from redrive.cleanup.deletion.batch import POLICY_WITHDRAWN, process_batch
 from redrive.cleanup.policies.options import parse_policies
 from redrive.cleanup.restores.restore import RestoreReport
 from redrive.domain.actor import Actor, Role
@@ -304,7 +304,7 @@ def test_worker_with_the_uncorrected_policy_deletes_restored_rows_only_after_con
 
 @pytest.mark.slow
 @pytest.mark.promise("sweep-restore-kept")
-def test_resumed_sweep_keeps_restored_rows_on_a_worker_with_the_uncorrected_period(swept: Swept) -> None:
+def test_resumed_sweep_applies_the_corrected_period_to_workers_that_ignore_withdrawals(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3)
     with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "keep": "30y"}) as corrected:
@@ -315,9 +315,27 @@ def test_resumed_sweep_keeps_restored_rows_on_a_worker_with_the_uncorrected_peri
             outdated.sweeps.resume(sweep)
 
         assert corrected.sweeps.resume(sweep).ended_at is None
-        outdated.run(burst=True)
+        run_batch(outdated, sweep, "acme", 10)
         assert corrected.sweeps.show(sweep).ended_at is not None
         assert (swept.notes(), corrected.sweeps.verify(sweep).problems) == ([1, 2, 3], ())
+
+
+@pytest.mark.slow
+@pytest.mark.promise("sweep-restore-kept")
+@pytest.mark.parametrize("correction", [{"where": "id > 2"}, {"keep": "30y"}], ids=["where", "keep"])
+def test_worker_with_the_uncorrected_policy_leaves_a_resumed_sweep_to_other_workers(swept: Swept, correction) -> None:
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes=ARCHIVED | correction) as corrected:
+        sweep = outdated.sweeps.run("notes", AT).id
+        run_batch(outdated, sweep, "acme", 2)
+        corrected.sweeps.restore(sweep, reason="wrong policy")
+        corrected.sweeps.resume(sweep)
+
+        outdated.run(burst=True)
+        (partition,) = corrected.sweeps.tenants(sweep)
+        assert (swept.notes(), partition.problem) == ([1, 2, 3], POLICY_WITHDRAWN)
+        assert not corrected.dead_letters.list()
 
 
 @pytest.mark.slow

@@ -32,6 +32,7 @@ from redrive.worker.context import LeaseLost
 LEFT_US: Final = 4 * HOUR
 """How long a worker without the right policy leaves a delivery to other workers."""
 POLICY_MISMATCH: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
+POLICY_WITHDRAWN: Final = "a restore has withdrawn the worker's version of the policy; restart the worker"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
@@ -62,7 +63,7 @@ class PartitionResult(enum.StrEnum):
     NARROWED = "narrowed"
     """The retention period was lengthened after the sweep began."""
     DISABLED = "disabled"
-    """The policy is disabled, or has differed from the sweep's for hours."""
+    """The policy is disabled, or no worker has had a suitable version of it for hours."""
     CANCELLED = "cancelled"
     """The sweep was cancelled."""
 
@@ -90,6 +91,8 @@ class BatchResult:
     """How long to leave the partition to a worker that has the sweep's policy."""
     rejected: str | None = None
     """Set if the partition cannot continue because the database rejects its remaining rows. Describes them."""
+    wait_reason: str | None = None
+    """Why the partition is left to another worker. Set together with ``wait_us``."""
 
 
 def process_batch(
@@ -102,6 +105,7 @@ def process_batch(
     clock: Callable[[], int],
     *,
     skip: str | None = None,
+    is_withdrawn: bool = False,
 ) -> BatchResult:
     """Remove up to ``size`` rows, and finish the partition if no removable row remains.
 
@@ -109,6 +113,7 @@ def process_batch(
     which is higher for each later attempt.
 
     With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
+    With ``is_withdrawn``, a restore has withdrawn this version of the policy, so the partition is postponed.
 
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
     """
@@ -122,8 +127,8 @@ def process_batch(
         return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
     if not policy.enabled:
         return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
-    if not rows.graph.can_continue_sweep(sweep.subject):
-        return _postpone_partition(db, partition, now, versions)
+    if is_withdrawn or not rows.graph.can_continue_sweep(sweep.subject):
+        return _postpone_partition(db, partition, now, POLICY_WITHDRAWN if is_withdrawn else POLICY_MISMATCH, versions)
     if not rows.graph.unique:
         raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
     admitted_scope, cutoff_at = _read_boundaries(db, rows, policy, sweep, partition)
@@ -305,18 +310,18 @@ def _end_partition(
     return BatchResult(0, result)
 
 
-def _postpone_partition(db: Connection, partition: Any, now: int, versions: dict[str, Any]) -> BatchResult:
-    """Postpone a partition because this worker's policy differs from the one that the sweep began with.
+def _postpone_partition(db: Connection, partition: Any, now: int, reason: str, versions: dict[str, Any]) -> BatchResult:
+    """Postpone a partition because this worker's policy may not continue the sweep.
 
-    During a rolling deployment, another worker may have a matching policy. If none appears for hours, end the
+    During a rolling deployment, another worker may have a suitable policy. If none appears for hours, end the
     partition. The next sweep covers its rows.
     """
     differs_since = partition.differs_at or now
     wait_us = handover_delay_us(differs_since, now)
     if wait_us is None:
         return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
-    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": POLICY_MISMATCH})
-    return BatchResult(0, None, wait_us=wait_us)
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": reason})
+    return BatchResult(0, None, wait_us=wait_us, wait_reason=reason)
 
 
 def record_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:

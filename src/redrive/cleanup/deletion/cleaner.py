@@ -14,7 +14,6 @@ import sqlalchemy as sa
 
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.deletion.batch import (
-    POLICY_MISMATCH,
     BatchResult,
     NoPartition,
     PartitionResult,
@@ -28,6 +27,7 @@ from redrive.cleanup.deletion.health import find_health_problem
 from redrive.cleanup.deletion.rejections import Bisection, describe_rejection, find_rejection
 from redrive.cleanup.deletion.removal import NotDone
 from redrive.cleanup.deletion.row_rate import Allowance, batch_limit
+from redrive.cleanup.deletion.withdrawn_versions import describe_withdrawal
 from redrive.cleanup.policies.policy import Health, RetentionPolicy
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
@@ -200,8 +200,8 @@ class Cleaner:
                 return batch.result
             if batch.rejected is not None:
                 raise Refused(Category.REJECTED, batch.rejected)
-            if batch.wait_us:  # leave the partition to a worker that has the sweep's version of the policy
-                _log.warning("%s: %s", context.delivery_id, POLICY_MISMATCH)
+            if batch.wait_us:  # leave the partition to a worker that has a suitable version of the policy
+                _log.warning("%s: %s", context.delivery_id, batch.wait_reason)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
             selected, deleted = selected + batch.chosen, deleted + batch.deleted
             if batch.again:  # removable rows remain behind the cursor, so a new pass starts from the beginning
@@ -282,14 +282,17 @@ class Cleaner:
         skip: str | None = None,
     ) -> BatchResult:
         """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
-        rows, clock = target.rows(policy), self._ledger().estimate
+        rows, delivery, clock = target.rows(policy), context.delivery_id, self._ledger().estimate
+        is_withdrawn = self._ledger().peek_sync(lambda tx: describe_withdrawal(tx, policy)) is not None
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):
             usual_size = self._batch_size(policy)
             size = min(usual_size, max_size)
             try:
                 with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
                     started_s = time.monotonic()
-                    batch = process_batch(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
+                    batch = process_batch(
+                        db, rows, policy, delivery, context.fence, size, clock, skip=skip, is_withdrawn=is_withdrawn
+                    )
                     elapsed_s = time.monotonic() - started_s
             except NoPartition:
                 raise self._missing_partition_error(context, target, sweep) from None

@@ -1,7 +1,8 @@
 """Versions of a policy that a restore has undone.
 
 A worker keeps the policy that it started with, so it would delete the rows that were restored after a correction. Its
-sweeps therefore wait for confirmation. The newest audit entry about a version holds the version's state.
+sweeps therefore wait for confirmation, and it leaves running sweeps to other workers. The newest audit entry about a
+version holds the version's state.
 """
 
 from __future__ import annotations
