@@ -41,7 +41,7 @@ from redrive.cleanup.restores.restore import Restore, RestoreReport, stop_partit
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.runs import confirmation
 from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
-from redrive.cleanup.runs.cancellation import cancel_sweep, reopen_sweep
+from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.selection.impact import Impact, short_period
@@ -391,6 +391,8 @@ class Sweeps:
             message = f"this process has a version of the policy {policy.name} that a restore has withdrawn"
             hint = f"restart it with the corrected policy, or start a new sweep: redrive sweep run {policy.name}"
             raise Conflict(message, param="sweep", hint=hint)
+        with target.read_transaction() as db:
+            check_resumable(db, policy, row)
         reopen_sweep(target, sweep)
         self._audit("sweep.resumed", sweep, reason, actor)
         with target.read_transaction() as db:

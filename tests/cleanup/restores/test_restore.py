@@ -322,20 +322,41 @@ def test_resumed_sweep_applies_the_corrected_period_to_workers_that_ignore_withd
 
 @pytest.mark.slow
 @pytest.mark.promise("sweep-restore-kept")
-@pytest.mark.parametrize("correction", [{"where": "id > 2"}, {"keep": "30y"}], ids=["where", "keep"])
-def test_worker_with_the_uncorrected_policy_leaves_a_resumed_sweep_to_other_workers(swept: Swept, correction) -> None:
+def test_worker_with_the_uncorrected_policy_leaves_a_running_sweep_to_other_workers(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3)
-    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes=ARCHIVED | correction) as corrected:
+    add_notes(swept, 4, 5, tenant="zenith")
+    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "keep": "30y"}) as corrected:
         sweep = outdated.sweeps.run("notes", AT).id
         run_batch(outdated, sweep, "acme", 2)
-        corrected.sweeps.restore(sweep, reason="wrong policy")
-        corrected.sweeps.resume(sweep)
+        corrected.sweeps.restore(sweep, tenant="acme", reason="wrong period")
 
         outdated.run(burst=True)
-        (partition,) = corrected.sweeps.tenants(sweep)
-        assert (swept.notes(), partition.problem) == ([1, 2, 3], POLICY_WITHDRAWN)
+        problems = {view.tenant: view.problem for view in corrected.sweeps.tenants(sweep)}
+        assert (swept.notes(), problems["zenith"]) == ([1, 2, 3, 4, 5], POLICY_WITHDRAWN)
         assert not corrected.dead_letters.list()
+
+
+@pytest.mark.slow
+@pytest.mark.promise("sweep-restore-kept")
+@pytest.mark.parametrize("stopped_by", ["cancel", "restore"])
+def test_stopped_sweep_is_not_resumed_after_its_condition_is_corrected(swept: Swept, stopped_by) -> None:
+    """Only a worker with the uncorrected policy could continue it."""
+    swept.make()
+    add_notes(swept, 1, 2, 3)
+    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "where": "id > 2"}) as corrected:
+        sweep = outdated.sweeps.run("notes", AT).id
+        run_batch(outdated, sweep, "acme", 1)
+        getattr(outdated.sweeps, stopped_by)(sweep, reason="wrong condition")
+        remaining = swept.notes()
+        with pytest.raises(Conflict):
+            corrected.sweeps.resume(sweep)
+        outdated.run(burst=True)
+        assert swept.notes() == remaining
+
+        corrected.sweeps.run("notes", AT + timedelta(minutes=1))
+        corrected.run(burst=True)
+        assert swept.notes() == [note for note in remaining if note <= 2]
 
 
 @pytest.mark.slow

@@ -201,7 +201,7 @@ class Cleaner:
             if batch.rejected is not None:
                 raise Refused(Category.REJECTED, batch.rejected)
             if batch.wait_us:  # leave the partition to a worker that has a suitable version of the policy
-                _log.warning("%s: %s", context.delivery_id, batch.wait_reason)
+                _log.warning("%s: sweep %s: %s", context.delivery_id, sweep, batch.wait_reason)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
             selected, deleted = selected + batch.chosen, deleted + batch.deleted
             if batch.again:  # removable rows remain behind the cursor, so a new pass starts from the beginning

@@ -41,8 +41,8 @@ STILL_EXPIRED: Final = (
     "before it runs, correct or disable the policy and restart the workers, or place a legal hold"
 )
 _POLICY_CHANGED: Final = (
-    "the policy has changed since this sweep; restart every worker that started before the change, or its sweeps "
-    "will wait for confirmation. To check what the new policy deletes, run: redrive sweep plan {policy}"
+    "the policy has changed since this sweep; restart every worker that started before the change, because it "
+    "will not sweep until then. To check what the new policy deletes, run: redrive sweep plan {policy}"
 )
 
 

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from redrive.cleanup.database.guard import admit_alone, stop_batches
 from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.deletion.batch import PartitionResult
+from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.report import build_sweep_view, load_sweep
 from redrive.cleanup.runs.admission import CHUNK_SIZE, SweepPartition
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase
@@ -32,6 +33,18 @@ def cancel_sweep(target: SweptDatabase, sweep: str, reason: str, actor: str, now
             "cancelled_why": reason,
         }
         db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cancellation))
+
+
+def check_resumable(db: sa.Connection, policy: RetentionPolicy, sweep: Any) -> None:
+    """Raise :class:`Conflict` if resuming would give cancelled work to the workers that have an outdated policy."""
+    if policy.may_do(sweep.subject):
+        return
+    stopped_by_restore = sa.exists().where(
+        PARTITION.c.sweep == sweep.sweep, PARTITION.c.result == PartitionResult.CANCELLED
+    )
+    if sweep.cancelled_at is not None or db.scalar(sa.select(stopped_by_restore)):
+        hint = f"restart the workers, and start a new sweep: redrive sweep run {policy.name}"
+        raise Conflict(f"the policy has changed since {sweep.sweep} began", param="sweep", hint=hint)
 
 
 def reopen_sweep(target: SweptDatabase, sweep: str) -> None:
