@@ -2219,6 +2219,7 @@ class FailureGroup:
     is_imported: bool
     gate: Gate
     recover_command: str | None
+    cancel_command: str | None
     pause_command: str
     id: str
     kind: FailureKind

@@ -7081,7 +7081,7 @@ CREATE TABLE redrive_cleanup.redrive_sweep (
 -- Data for Name: portal_link; Type: TABLE DATA; Schema: public; Owner: -
 --
 
-INSERT INTO public.portal_link VALUES ('/webhooks/login?token=readonly_MKi_CcpOWwfTz_53jG4PwL9fZPaXM2z_7X0liE2WuPY');
+INSERT INTO public.portal_link VALUES ('/webhooks/login?token=readonly_VLt3FkyUTc_bDy69JIYAz-wTM-nVr54cuod7iR5J0qA');
 
 
 --
@@ -7094,89 +7094,89 @@ INSERT INTO public.portal_link VALUES ('/webhooks/login?token=readonly_MKi_CcpOW
 -- Data for Name: attempt; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.attempt VALUES (3, 1, 1798695962345626, 1798695962410752, 49495, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (5, 1, 1798695969208775, 1798695969289003, 2012, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (6, 1, 1798695969302452, 1798695969423637, 3295, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (4, 1, 1798695969302452, 1798695969448885, 44624, NULL, NULL, 0, 1, 3, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (7, 1, 1798695971531939, 1798695971654024, 15330, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
-INSERT INTO redrive.attempt VALUES (8, 1, 1798695971670976, 1798695971698916, 710, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
-INSERT INTO redrive.attempt VALUES (10, 1, 1798695974306324, 1798695974367800, 4270, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (11, 1, 1798695974394928, 1798695974568510, 2559, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (12, 1, 1798695974569952, 1798695974592555, 6503, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (7, 2, 1798695974784062, 1798695974807474, 3023, NULL, NULL, 1, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (13, 1, 1798695977146137, 1798695977284773, 9527, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
-INSERT INTO redrive.attempt VALUES (14, 1, 1798695977304366, 1798695977328288, 2103, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
-INSERT INTO redrive.attempt VALUES (16, 1, 1798695979508127, 1798695979613749, 556, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (17, 1, 1798695979616441, 1798695979658705, 653, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (18, 1, 1798695979660263, 1798695979674085, 376, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (13, 2, 1798695979800036, 1798695979814498, 423, NULL, NULL, 1, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (19, 1, 1798695982282964, 1798695982410578, 47703, NULL, NULL, 0, 1, 10, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (20, 1, 1798695983134739, 1798695983179233, 16587, NULL, NULL, 0, 1, 11, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (21, 1, 1798695983727321, 1798695983786595, 36656, NULL, NULL, 0, 1, 12, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (22, 1, 1798695984003233, 1798695984070413, 19125, NULL, NULL, 0, 1, 12, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (23, 1, 1798695986295353, 1798695986408125, 72849, NULL, NULL, 0, 1, 14, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (24, 1, 1798695987745816, 1798695987821781, 35988, NULL, NULL, 0, 1, 15, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (25, 1, 1798695988679367, 1798695988753089, 52862, NULL, NULL, 0, 1, 16, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (26, 1, 1798695989168906, 1798695989220102, 16620, NULL, NULL, 0, 1, 16, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (28, 1, 1798695991432738, 1798695991513607, 35834, NULL, NULL, 0, 1, 18, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (27, 1, 1798695992439637, 1798695992510555, 23133, NULL, NULL, 0, 1, 19, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (29, 1, 1798695993146132, 1798695993212508, 35725, NULL, NULL, 0, 1, 20, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (30, 1, 1798695993209950, 1798695993282069, 343, NULL, NULL, 0, 1, 20, NULL, 0, 0, 'permanent', 'payload_invalid', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (3, 1, 1798725730353563, 1798725730401833, 34358, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (5, 1, 1798725732445204, 1798725732472409, 2525, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (6, 1, 1798725732477961, 1798725732505436, 1184, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (4, 1, 1798725732477961, 1798725732511579, 19598, NULL, NULL, 0, 1, 3, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (7, 1, 1798725733181714, 1798725733209589, 2694, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
+INSERT INTO redrive.attempt VALUES (8, 1, 1798725733215380, 1798725733222671, 1076, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
+INSERT INTO redrive.attempt VALUES (10, 1, 1798725733827064, 1798725733837111, 660, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (11, 1, 1798725733838380, 1798725733864460, 719, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (12, 1, 1798725733864302, 1798725733869015, 617, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (7, 2, 1798725733940593, 1798725733945128, 545, NULL, NULL, 1, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (13, 1, 1798725734484207, 1798725734513937, 2428, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
+INSERT INTO redrive.attempt VALUES (14, 1, 1798725734518963, 1798725734592748, 61497, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:31 in charge', NULL, 3730223262684291960);
+INSERT INTO redrive.attempt VALUES (16, 1, 1798725735206743, 1798725735216489, 649, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (17, 1, 1798725735216364, 1798725735220714, 672, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (18, 1, 1798725735222910, 1798725735240434, 541, NULL, NULL, 0, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (13, 2, 1798725735274261, 1798725735278560, 543, NULL, NULL, 1, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (19, 1, 1798725736245704, 1798725736271392, 10413, NULL, NULL, 0, 1, 10, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (20, 1, 1798725736556624, 1798725736571242, 6851, NULL, NULL, 0, 1, 11, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (21, 1, 1798725736815276, 1798725736832365, 13628, NULL, NULL, 0, 1, 12, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (22, 1, 1798725736929976, 1798725736946991, 6152, NULL, NULL, 0, 1, 12, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (23, 1, 1798725737564045, 1798725737606207, 24178, NULL, NULL, 0, 1, 14, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (24, 1, 1798725737915497, 1798725737939876, 7462, NULL, NULL, 0, 1, 15, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (25, 1, 1798725738167350, 1798725738188408, 17351, NULL, NULL, 0, 1, 16, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (26, 1, 1798725738287222, 1798725738305820, 7196, NULL, NULL, 0, 1, 16, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (28, 1, 1798725739032906, 1798725739053666, 8733, NULL, NULL, 0, 1, 18, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (27, 1, 1798725739287426, 1798725739305342, 6715, NULL, NULL, 0, 1, 19, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (29, 1, 1798725739446219, 1798725739460410, 7841, NULL, NULL, 0, 1, 20, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (30, 1, 1798725739460484, 1798725739465362, 235, NULL, NULL, 0, 1, 20, NULL, 0, 0, 'permanent', 'payload_invalid', NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: audit; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.audit VALUES (1, 1798695959043216, 'redrive', 'endpoint.template', 'endpoints', NULL, NULL, '{"policy": {"max_attempts": 24, "max_age": "604800000000us", "base": "5000000us", "factor": 4.0, "cap": "28800000000us", "floor": "1000000us", "jitter": "equal", "retry_after_cap": "86400000000us", "on_unknown": "retry", "count_throttled": false}, "timeouts": {"dns": 5.0, "connect": 5.0, "tls": 5.0, "first_byte": 15.0, "total": 30.0}, "proxy": null, "proxy_authorization": null, "ca_file": null, "signatures": ["standard"], "overrides": [["3xx", "retryable"], ["400-409", "retryable"], ["411-499", "retryable"]], "certificate": "retryable", "excerpt": 500, "max_endpoints": 20, "resend_limit": "60/min", "recover_limit": "10/h", "recover_pace": "20/s", "recover_window": "2592000000000us", "change_limit": "60/min", "notify": null, "notify_destination": "jobs", "failing_after": "900000000us", "disable_after": "432000000000us"}', '\x9da1f2966fac1234151dbc33146af3fb616c563dde2ee5a9cfd6e0300badbee7', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (2, 1798695959051205, 'library', 'destination.add', 'dst_529s6rttnj6srt9mzncc5et0vb', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x93072ec443970026aab2e3c35b7e63af5d58062d5b300088df193d6b5f3136c2', NULL, NULL, 'umbrella');
-INSERT INTO redrive.audit VALUES (3, 1798695959183487, 'library', 'schedule.created', 'schedule umbrella/hourly', NULL, NULL, '{"handler": "webhook", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "event_type": "stock.count", "destination": "dst_529s6rttnj6srt9mzncc5et0vb", "version": null}', '\x154294c3415032e2928db76c101b895acc9a532790c1321a02f8f799888ae2b9', NULL, NULL, 'umbrella');
-INSERT INTO redrive.audit VALUES (4, 1798695959196942, 'library', 'token.created', 'token inherited', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T05:45:59.196942Z"}', '\xf0627acc3d6fb53b68c4823be03d09b8870053cf30bb029ff7ce8ff656660471', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (5, 1798695959787359, 'ann', 'ledger.renamed', 'ledger', 'launch', 'prototype', 'production', '\xe3ccfbb3ff30a45935097ec021e8e22776fbafa670f57b7c5e8ec8ae9114e575', 'admin', 'cli', '');
-INSERT INTO redrive.audit VALUES (6, 1798695960987538, 'ann', 'ledger.adoption_started', 'ledger', 'refresh', NULL, '{"environment": "development", "deliveries": 2, "batches": 0, "replays": 0, "schedules": 1, "destinations": 1, "tokens": 1, "sweeps": 0, "after_delete_jobs": 0, "archives": 0}', '\x0736d72b09f8c030c796995acc5ae6d5c17b5b7d19409f169a01c1ebbc524c11', 'admin', 'cli', '');
-INSERT INTO redrive.audit VALUES (7, 1798695961074079, 'ann', 'ledger.adopted', 'ledger', 'refresh', 'production', 'development', '\x745b40a75edbc90f646b45e9de3c3029b0d49e1e4c69522a255bb320919c4079', 'admin', 'cli', '');
-INSERT INTO redrive.audit VALUES (8, 1798695963917047, 'ann', 'limit.set', 'destination dst_75xbbsk068n39acy5pswvk9z2e', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\xb5ebabb54b53828eb9768858b676cf15b8122dfb2eeb3d910b8d66e01df68780', 'admin', 'cli', ' unknown');
-INSERT INTO redrive.audit VALUES (9, 1798695963917047, 'ann', 'destination.add', 'dst_75xbbsk068n39acy5pswvk9z2e', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["jobs.**"], "certificate": "retryable", "allow_http": true}', '\xfaef803743ecfef37ee93ed7be9d439be1eec5f00514505187563b80b95d36f8', 'admin', 'cli', ' unknown');
-INSERT INTO redrive.audit VALUES (10, 1798695964714646, 'ann', 'destination.add', 'dst_55gryneyqg831bnyan4c830dt0', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["**"], "allow_http": true}', '\xfd629912ea302a8472427aedfa163e35ff8640f5b384a242f206b85a9d012d0d', 'admin', 'cli', 'globex');
-INSERT INTO redrive.audit VALUES (11, 1798695965543129, 'ann', 'destination.add', 'dst_24rwht5rz0q4vqchejs5a43bpy', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["task.*"], "allow_http": true, "channels": ["project-1"]}', '\xc74060830eb2c2e40cc949b93d39ca1d8304212fb20cd5696ae62f2f375f6ca4', 'admin', 'cli', 'hooli');
-INSERT INTO redrive.audit VALUES (12, 1798695966194873, 'ann', 'event_type.schema', 'order.paid version 2', NULL, NULL, '{"required": ["total"]}', '\x842efee43b9539db9be2a9cfda231814ee31ac0fca118f674b442a9416ec589a', 'admin', 'cli', '');
-INSERT INTO redrive.audit VALUES (13, 1798695969641034, 'redrive', 'sweep.delete_history', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"deleted": 1}', '\xe5535228baf1deaf4dbdb94114ab07f6454ba6b67b68131f18ab330dcfff7bde', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (14, 1798695972347315, 'library', 'gate.paused', 'handler charge', 'outage', NULL, '{"age": "run", "pause": 1, "until": "2026-12-31T07:46:12.347315Z"}', '\x8718c0c859e70271ae9f3055af1b3e393b8593a817f465eb08c8380e4a0a1faf', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (15, 1798695973290021, 'library', 'deliveries.cancelled', 'dlv_3226tb7yqb1377gcxfy7h2ms7x', 'withdrawn', NULL, '{"deliveries": 1, "selection": {"tenant": "acme", "handler": "charge"}}', '\xd347a92113b310e70ec96da0347854db5788d153e243589558cd7a991a245d7a', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (16, 1798695973361133, 'library', 'gate.resumed', 'handler charge', 'fixed', '{"age": "run", "pause": 1, "until": "2026-12-31T07:46:12.347315Z", "placed_by": "library"}', NULL, '\xffdb2f3ae3ccb2b6560c93d7580452a76cf251237e7baa1795fb88fa8f1ea55a', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (17, 1798695973492339, 'library', 'dead.corrected', 'dlv_72pyft46r98e9kqg55889qa6gq', 'typo', NULL, '{"delivery": "dlv_0s3frcnhdkr1q4rdhht4vbgvc4"}', '\x82290bc28019f1a57d4ceb605761a467a06bcaf0a138cfaf93d4020f2d8a2a9a', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (18, 1798695973893966, 'library', 'redrive.plan', 'rdr_6q2bp3zvtnm2038tsa3edms6ep', 'fixed', NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "selected": 1, "rate": "10/s", "canary": 20}', '\xe41b3c97c0d7acec45b01c6f760410819384e5d5c17ad1ddb604ab8bf8469606', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (19, 1798695973893966, 'library', 'redrive.start', 'rdr_6q2bp3zvtnm2038tsa3edms6ep', 'fixed', NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "rate": "10/s"}', '\x78ff7f5d7edad38118c876fd8a01aba6aca9842666d495342ef22a070391ae2d', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (20, 1798695974041898, 'library', 'recovery.started', 'recovery 93d7ec5391485e07', 'fixed', NULL, '{"selection": {"tenant": "acme", "handler": "charge"}, "retried": 0, "replay": "rdr_6q2bp3zvtnm2038tsa3edms6ep", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\x0d0c1cdd09731f51adf36a71859b5e5db0a481b27447670b4bd22db38f13fbfb', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (21, 1798695974914139, 'redrive', 'redrive.done', 'rdr_6q2bp3zvtnm2038tsa3edms6ep', NULL, NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\xed8df8baf1c72cfb653cd88ceeb8e92723250c3a856107a1b079f7d13c8a1db0', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (22, 1798695976694483, 'library', 'token.created', 'token verbs', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T05:46:16.694483Z"}', '\x17a62d57ac4458856f8bf7cee9c981f9e435909c0c2868a75ff0f54ce0478b77', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (23, 1798695978054872, 'verbs', 'gate.paused', 'handler charge', 'outage', NULL, '{"age": "run", "pause": 2, "until": "2026-12-31T07:46:18.054872Z"}', '\x352c1005f2a822c6cbade772c2829d4636614ba4f30e5d61b4e05f5d323a5b5e', 'admin', 'api', '');
-INSERT INTO redrive.audit VALUES (24, 1798695978856783, 'verbs', 'deliveries.cancelled', 'dlv_0m5945e3d77fxwjq787yt0jrna', 'withdrawn', NULL, '{"deliveries": 1, "selection": {"tenant": "initech", "handler": "charge"}}', '\xf17c21d9055590e69db2384dcdd7e6e4bcbfaaf264b792d818d913f276f9beb9', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (25, 1798695978918546, 'verbs', 'gate.resumed', 'handler charge', 'fixed', '{"age": "run", "pause": 2, "until": "2026-12-31T07:46:18.054872Z", "placed_by": "verbs"}', NULL, '\x2d6bf5684388a841e7722e5993dc8e61d48ac03c2ff613f68d6d92a3d20866a1', 'admin', 'api', '');
-INSERT INTO redrive.audit VALUES (26, 1798695978976060, 'verbs', 'dead.corrected', 'dlv_2zpzerfk0engnthk3pz1hs1xgq', 'typo', NULL, '{"delivery": "dlv_3mqt3xxf1g3t9937nk31h4mcdm"}', '\xb0271e9957bcdc1994b4509bd9f2a2ddbd015402b7baae5b4577d025dc8afa55', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (27, 1798695979183637, 'verbs', 'redrive.plan', 'rdr_0tv9y0jnv66hfsagfvzkzc6btb', 'fixed', NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "selected": 1, "rate": "10/s", "canary": 20}', '\xf8f38e5ee08196b41fab690f0e6e376d51cf5a1045b1a1a4542d16d8740665e8', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (28, 1798695979183637, 'verbs', 'redrive.start', 'rdr_0tv9y0jnv66hfsagfvzkzc6btb', 'fixed', NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "rate": "10/s"}', '\x168695fa918de737ab34ef0784ae78c7134e3411159083257ba0b6112ec691c1', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (29, 1798695979290695, 'verbs', 'recovery.started', 'recovery 7fd2efe4ceb5b545', 'fixed', NULL, '{"selection": {"tenant": "initech", "handler": "charge"}, "retried": 0, "replay": "rdr_0tv9y0jnv66hfsagfvzkzc6btb", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\x2c27e458cdc87ab37fc8b0aae4e801c1eedf25e8c73827a9674dcb289a1cb9b4', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (30, 1798695979933821, 'redrive', 'redrive.done', 'rdr_0tv9y0jnv66hfsagfvzkzc6btb', NULL, NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x458948f6342cbc54118d50a93258aacc5e03decd4a0760ae01f44fc88febcfe9', NULL, NULL, 'initech');
-INSERT INTO redrive.audit VALUES (31, 1798695981722174, 'library', 'destination.add', 'dst_762afnx695k5726re6jrt50zpv', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["task.*"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "channels": ["project-1"]}', '\xb1500aee54f695a0b6024a98dc23aa6b0682b355133a6a9d888a89de853c995c', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (32, 1798695981861942, 'library', 'endpoint.secret_revealed', 'dst_762afnx695k5726re6jrt50zpv', NULL, NULL, NULL, '\xfb496a2dbe1d2f1c8575741f9d9850910bd05349977f503705bc68088f1ddb49', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (33, 1798695982873224, 'library', 'redrive.plan', 'rdr_07hx7c2zbte1cdw1rwkpv7extn', 'restored', NULL, '{"digest": "98120509550e48b0cd696980b826d2a23b975b20a46007eab3ff52a25625b148", "selected": 1, "rate": "10/s", "canary": 20}', '\x027b9bbdd7925b315b1f67a1947780b7450ccc8b56829d90445bf0d991fd2fd5', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (34, 1798695982873224, 'library', 'redrive.start', 'rdr_07hx7c2zbte1cdw1rwkpv7extn', 'restored', NULL, '{"digest": "98120509550e48b0cd696980b826d2a23b975b20a46007eab3ff52a25625b148", "rate": "10/s"}', '\x0e41f5c4390edb489f5b96dea5761a7c40e532735d7bef0b81c92056e113105e', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (35, 1798695983257085, 'redrive', 'redrive.done', 'rdr_07hx7c2zbte1cdw1rwkpv7extn', NULL, NULL, '{"digest": "98120509550e48b0cd696980b826d2a23b975b20a46007eab3ff52a25625b148", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\xbc164e5b791c3ec1347cda19887da975b6d29daf8265fa496e2a465b464389c7', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (36, 1798695983541964, 'library', 'destination.add', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["order.paid"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\xa92ddb270e09af30c11bdd56bb47f778fc518af06829223872e8722e77de1390', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (37, 1798695983756082, 'redrive', 'destination.disable', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', '410 Gone', 'enabled', 'disabled', '\xffa4bf81bc45dca8e49c4836eb3d6d22ce6cc260a90b9483b8aa181196c926f7', NULL, NULL, 'acme');
-INSERT INTO redrive.audit VALUES (38, 1798695985638077, 'library', 'token.created', 'token endpoints', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T05:46:25.638077Z"}', '\x63d2f6942cc92383069ce76b922c70da8d7901b968ddcc9588065ac0bb897d0e', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (39, 1798695985703616, 'endpoints', 'destination.add', 'dst_613kx05ywe1qkfwkyt1feqqyqk', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["task.*"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "channels": ["project-1"]}', '\xd4e9c6a6f087ce10654c57eabd235c89688b71d10580e099f85929d520157c01', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (40, 1798695985854682, 'endpoints', 'endpoint.secret_revealed', 'dst_613kx05ywe1qkfwkyt1feqqyqk', NULL, NULL, NULL, '\xcf1c2b703173e78c9624a6b1374a33412f3c9909c193200a2da5097c4ab24dce', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (41, 1798695987238708, 'endpoints', 'redrive.plan', 'rdr_5rsa240bzkbzvz8sqc5s0hepdg', 'restored', NULL, '{"digest": "a886d1fc861b4e6784ff52233dbc756492148067688b2a340d0fec6ad388964f", "selected": 1, "rate": "10/s", "canary": 20}', '\xd854fc6b98f85631198273bc183cb814dfc99ea12a81b06c38857c61d6bfe038', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (42, 1798695987238708, 'endpoints', 'redrive.start', 'rdr_5rsa240bzkbzvz8sqc5s0hepdg', 'restored', NULL, '{"digest": "a886d1fc861b4e6784ff52233dbc756492148067688b2a340d0fec6ad388964f", "rate": "10/s"}', '\xe5b84d6fabbc132247b83a8afbcb702c085d17df40f629e6de6ae2bc5b3f79bb', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (43, 1798695987960161, 'redrive', 'redrive.done', 'rdr_5rsa240bzkbzvz8sqc5s0hepdg', NULL, NULL, '{"digest": "a886d1fc861b4e6784ff52233dbc756492148067688b2a340d0fec6ad388964f", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\xcfa86b7e7fdab02d2284a5491eced5192e6b944ac392fa67ae4c7aa09abf4082', NULL, NULL, 'initech');
-INSERT INTO redrive.audit VALUES (44, 1798695988515788, 'endpoints', 'destination.add', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', NULL, NULL, '{"url": "http://127.0.0.1:11007/...", "event_types": ["order.paid"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x06217c0c7612d768c3e6f6cc2eab50da118545e8851ad51cf773150dc48802f1', 'admin', 'api', 'initech');
-INSERT INTO redrive.audit VALUES (45, 1798695988722155, 'redrive', 'destination.disable', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', '410 Gone', 'enabled', 'disabled', '\x212ac65ad4b4a4804e0973ef98c92f0bc5be31362a7dd4a458b5284c0b46e382', NULL, NULL, 'initech');
-INSERT INTO redrive.audit VALUES (46, 1798695990809909, 'library', 'token.created', 'token jobs', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T05:46:30.809909Z"}', '\x07833bbdbec3fa41d17448df0a043ba54d46b42b7e6ee0f89c0fde8585b39dbc', NULL, NULL, '');
-INSERT INTO redrive.audit VALUES (47, 1798695990924206, 'jobs', 'gate.paused', 'handler http/jobs.receipt', 'bad deploy', NULL, '{"age": "run", "pause": 3, "until": null}', '\x62205617b4b43e9b750f930e147027e12a97807fd0889e6a23fc8cb2e9df8c6f', 'admin', 'api', '');
-INSERT INTO redrive.audit VALUES (48, 1798695992126304, 'jobs', 'gate.resumed', 'handler http/jobs.receipt', 'fixed', '{"age": "run", "pause": 3, "until": null, "placed_by": "jobs"}', NULL, '\xe7acb80efcd0373edef246ea97becc218b60f1f98939e45c59faab1dbf50b24b', 'admin', 'api', '');
-INSERT INTO redrive.audit VALUES (49, 1798695993702150, 'jobs', 'deliveries.cancelled', 'dlv_7seq4pay8gdvm7edb1w7y4qc8b', 'cancelled by key', NULL, '{"deliveries": 1, "selection": {"ids": 1}}', '\x0108759930e369f6659b0b0d907aec936b5e3d61f9d5aab3847e0965780efcba', 'admin', 'api', 'globex');
+INSERT INTO redrive.audit VALUES (1, 1798725729038216, 'redrive', 'endpoint.template', 'endpoints', NULL, NULL, '{"policy": {"max_attempts": 24, "max_age": "604800000000us", "base": "5000000us", "factor": 4.0, "cap": "28800000000us", "floor": "1000000us", "jitter": "equal", "retry_after_cap": "86400000000us", "on_unknown": "retry", "count_throttled": false}, "timeouts": {"dns": 5.0, "connect": 5.0, "tls": 5.0, "first_byte": 15.0, "total": 30.0}, "proxy": null, "proxy_authorization": null, "ca_file": null, "signatures": ["standard"], "overrides": [["3xx", "retryable"], ["400-409", "retryable"], ["411-499", "retryable"]], "certificate": "retryable", "excerpt": 500, "max_endpoints": 20, "resend_limit": "60/min", "recover_limit": "10/h", "recover_pace": "20/s", "recover_window": "2592000000000us", "change_limit": "60/min", "notify": null, "notify_destination": "jobs", "failing_after": "900000000us", "disable_after": "432000000000us"}', '\x8180871f65d8ee474c7b29a65808c657b0f5a0abfe63210b8ea52f3329e24be8', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (2, 1798725729043178, 'library', 'destination.add', 'dst_1myer91vvv8dp153wv5rw9xhpm', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x15c771f85722ad564245310e26847ab3fa558844b61f6558b518abaf678b9df1', NULL, NULL, 'umbrella');
+INSERT INTO redrive.audit VALUES (3, 1798725729105811, 'library', 'schedule.created', 'schedule umbrella/hourly', NULL, NULL, '{"handler": "webhook", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "event_type": "stock.count", "destination": "dst_1myer91vvv8dp153wv5rw9xhpm", "version": null}', '\x17af1a5ce72b64fd2f952440302f0b626c7c627e5b87e39f9cc74d6e81ea45d6', NULL, NULL, 'umbrella');
+INSERT INTO redrive.audit VALUES (4, 1798725729110475, 'library', 'token.created', 'token inherited', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T14:02:09.110475Z"}', '\x307d83a6c4c1bfdf320543b1de37444211d6e9aaf455d1b6d0521f5289a563e0', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (5, 1798725729321297, 'ann', 'ledger.renamed', 'ledger', 'launch', 'prototype', 'production', '\x6ec13252046b6cd6a4076511896aa618adf72a8c11876ffffc52140cec04ae54', 'admin', 'cli', '');
+INSERT INTO redrive.audit VALUES (6, 1798725729762557, 'ann', 'ledger.adoption_started', 'ledger', 'refresh', NULL, '{"environment": "development", "deliveries": 2, "batches": 0, "replays": 0, "schedules": 1, "destinations": 1, "tokens": 1, "sweeps": 0, "after_delete_jobs": 0, "archives": 0}', '\x30874216cbd4fe8b4f020a138cbdf3d6056b0e15636db365824f99c708b6b95e', 'admin', 'cli', '');
+INSERT INTO redrive.audit VALUES (7, 1798725729801135, 'ann', 'ledger.adopted', 'ledger', 'refresh', 'production', 'development', '\x6e8d9c1b0f248d3cc91bba8604184d5c8390572c55c48833276970d937277cca', 'admin', 'cli', '');
+INSERT INTO redrive.audit VALUES (8, 1798725731088777, 'ann', 'limit.set', 'destination dst_6357rpv2psd6vytzya74an34sf', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\x594356c42318c3996bdcce39e63ed206dc4a93e6ab4f77ae05649f4719f70981', 'admin', 'cli', ' unknown');
+INSERT INTO redrive.audit VALUES (9, 1798725731088777, 'ann', 'destination.add', 'dst_6357rpv2psd6vytzya74an34sf', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["jobs.**"], "certificate": "retryable", "allow_http": true}', '\x6c3046badb48fddabc1383ce2f0304ce35036ebc7b629a427d0a41033ba12758', 'admin', 'cli', ' unknown');
+INSERT INTO redrive.audit VALUES (10, 1798725731307236, 'ann', 'destination.add', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["**"], "allow_http": true}', '\xaeb1d48a92e8c30c5aec56089e18cbfae0871ed9fe736c6886a77a85d60640ec', 'admin', 'cli', 'globex');
+INSERT INTO redrive.audit VALUES (11, 1798725731496705, 'ann', 'destination.add', 'dst_13bdgg1qjk7b95rgrgs80hyn8k', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["task.*"], "allow_http": true, "channels": ["project-1"]}', '\xfa0bd28ec90f91fa3decba903460c8d703adb3a78e8d5b559a5a349bcb5aaa91', 'admin', 'cli', 'hooli');
+INSERT INTO redrive.audit VALUES (12, 1798725731695700, 'ann', 'event_type.schema', 'order.paid version 2', NULL, NULL, '{"required": ["total"]}', '\xf5e2c79bef162207cfc9ea3d768a0fc24559d01fc1e3155e45e5bafbc6d1f9e4', 'admin', 'cli', '');
+INSERT INTO redrive.audit VALUES (13, 1798725732640629, 'redrive', 'sweep.delete_history', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"deleted": 1}', '\x6ca4abc791c9158afeaee3a3c43711b8ed0cef54c5523d9e6889b4918c0a0b84', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (14, 1798725733354183, 'library', 'gate.paused', 'handler charge', 'outage', NULL, '{"age": "run", "pause": 1, "until": "2026-12-31T16:02:13.354183Z"}', '\xf49b7a72e6a9dad076146b4cdec7b1e801791cd512081f4388b61ae0c2414883', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (15, 1798725733576146, 'library', 'deliveries.cancelled', 'dlv_3226tb7yqb1377gcxfy7h2ms7x', 'withdrawn', NULL, '{"deliveries": 1, "selection": {"tenant": "acme", "handler": "charge"}}', '\x68721cd4952859fee6036e794977eb7acdb3f5ab1e46baf7dc817aba3eefc125', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (16, 1798725733598241, 'library', 'gate.resumed', 'handler charge', 'fixed', '{"age": "run", "pause": 1, "until": "2026-12-31T16:02:13.354183Z", "placed_by": "library"}', NULL, '\x53be4ac682340bfac4058bdd5e061aa70c61a175dab30f2c2a6c744629896903', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (17, 1798725733625462, 'library', 'dead.corrected', 'dlv_72pyft46r98e9kqg55889qa6gq', 'typo', NULL, '{"delivery": "dlv_0s3frcnhdkr1q4rdhht4vbgvc4"}', '\x99d05b05830afedd3557a66448dc14e084347246fa2a23f0f0df7e44cc6ec2b1', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (18, 1798725733721863, 'library', 'redrive.plan', 'rdr_1e18xdvxybs4ba2xp06z5hz07r', 'fixed', NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "selected": 1, "rate": "10/s", "canary": 20}', '\x01e604616749a23a039450dbba20e16db1927c48f9f39bffdf402648e2a1f71b', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (19, 1798725733721863, 'library', 'redrive.start', 'rdr_1e18xdvxybs4ba2xp06z5hz07r', 'fixed', NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "rate": "10/s"}', '\x83b6180e27785e81f6db6068f16bbc63b218d0216e02056c58ac8b7491026a03', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (20, 1798725733760098, 'library', 'recovery.started', 'recovery b85898496d0efc33', 'fixed', NULL, '{"selection": {"tenant": "acme", "handler": "charge"}, "retried": 0, "replay": "rdr_1e18xdvxybs4ba2xp06z5hz07r", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\xf5a1ae6b7eb3c138a4783a0c4cedf0545e81128feec9003b66439297542bf31c', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (21, 1798725733997124, 'redrive', 'redrive.done', 'rdr_1e18xdvxybs4ba2xp06z5hz07r', NULL, NULL, '{"digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\xcffb4faf0da16ed5f4ddd067884d5a01df69383ffcca35e41e8e81f13525bae6', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (22, 1798725734373227, 'library', 'token.created', 'token verbs', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T14:02:14.373227Z"}', '\x4037497e32220cec8b0dcf328e64538a257b4950ce2dcae2272e6fb0f8d0f1c3', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (23, 1798725734745565, 'verbs', 'gate.paused', 'handler charge', 'outage', NULL, '{"age": "run", "pause": 2, "until": "2026-12-31T16:02:14.745565Z"}', '\xeb4dbe43dd92ee41b6e529b8a1ff1cee49b1de9f915459d511bf1b15c81a611e', 'admin', 'api', '');
+INSERT INTO redrive.audit VALUES (24, 1798725734950012, 'verbs', 'deliveries.cancelled', 'dlv_0m5945e3d77fxwjq787yt0jrna', 'withdrawn', NULL, '{"deliveries": 1, "selection": {"tenant": "initech", "handler": "charge"}}', '\x95167de2145f537c7f1227c9d06ad0f304a83474baf3c19e8de775549587f035', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (25, 1798725734978223, 'verbs', 'gate.resumed', 'handler charge', 'fixed', '{"age": "run", "pause": 2, "until": "2026-12-31T16:02:14.745565Z", "placed_by": "verbs"}', NULL, '\x0b7b103f39e434ddcb626acff476c9f44062d6cd211b906baeca9421e4706f05', 'admin', 'api', '');
+INSERT INTO redrive.audit VALUES (26, 1798725735011380, 'verbs', 'dead.corrected', 'dlv_2zpzerfk0engnthk3pz1hs1xgq', 'typo', NULL, '{"delivery": "dlv_3mqt3xxf1g3t9937nk31h4mcdm"}', '\xbe63603d6b4c473540e625a315e3721d20489163ac0cd05239320136955c8443', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (27, 1798725735096600, 'verbs', 'redrive.plan', 'rdr_0p5n2bm09xr6ks4mkdqyk0r58g', 'fixed', NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "selected": 1, "rate": "10/s", "canary": 20}', '\xb8610af8d682519265b19058a65163555b6251f77c5f2d430781db4b7e9c1540', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (28, 1798725735096600, 'verbs', 'redrive.start', 'rdr_0p5n2bm09xr6ks4mkdqyk0r58g', 'fixed', NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "rate": "10/s"}', '\x509323aaea38c8165c224543b797f4c7bab7de3ee795356e964eb0573e00c348', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (29, 1798725735129436, 'verbs', 'recovery.started', 'recovery 8283d93e3f2c3e1c', 'fixed', NULL, '{"selection": {"tenant": "initech", "handler": "charge"}, "retried": 0, "replay": "rdr_0p5n2bm09xr6ks4mkdqyk0r58g", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\x2d531a085c03675c24d186486e00a5cc47252a73265ef8c61bfa9ee1baa36fad', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (30, 1798725735324911, 'redrive', 'redrive.done', 'rdr_0p5n2bm09xr6ks4mkdqyk0r58g', NULL, NULL, '{"digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\xab495d314a763f5cdefe126acffba972b0b6926228e3fcc4231b7a4a448dace6', NULL, NULL, 'initech');
+INSERT INTO redrive.audit VALUES (31, 1798725736070702, 'library', 'destination.add', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["task.*"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "channels": ["project-1"]}', '\x1a1367fc7a36f4441e436a88a26f4e34ec4b954dd888eb2723d84d6ba59106e5', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (32, 1798725736115251, 'library', 'endpoint.secret_revealed', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', NULL, NULL, NULL, '\xd2ca3a40c04d7b99b95da2eab70728f65dd912519144ec013f1044c58405d5a2', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (33, 1798725736437804, 'library', 'redrive.plan', 'rdr_08q36s54fmvktt74mjec4053x5', 'restored', NULL, '{"digest": "e8a5ac7b5ecf7e36ca419f013674cf12cdcc76e9fedfdcc1a0a25a9395d89cfe", "selected": 1, "rate": "10/s", "canary": 20}', '\xbac2511bdd6045a79cc981d631027e199666ca5b2970ed7ea1b1380a84a4ce99', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (34, 1798725736437804, 'library', 'redrive.start', 'rdr_08q36s54fmvktt74mjec4053x5', 'restored', NULL, '{"digest": "e8a5ac7b5ecf7e36ca419f013674cf12cdcc76e9fedfdcc1a0a25a9395d89cfe", "rate": "10/s"}', '\xb7d3fad18fc6a04a69f34fd47fe6c740fa98c8c28ecab73548f05a0d46ec5e91', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (35, 1798725736619498, 'redrive', 'redrive.done', 'rdr_08q36s54fmvktt74mjec4053x5', NULL, NULL, '{"digest": "e8a5ac7b5ecf7e36ca419f013674cf12cdcc76e9fedfdcc1a0a25a9395d89cfe", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x6849799a23dabfc2210bc0e0ec71994d03b7a1f2283da86b4a9c8c9fc528c0d4', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (36, 1798725736745868, 'library', 'destination.add', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["order.paid"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x7689f64f15554ac73df5f2638a16fd27237e810260104e1128f264df1ecc1fdb', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (37, 1798725736823562, 'redrive', 'destination.disable', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', '410 Gone', 'enabled', 'disabled', '\x1e5e69af2c96543bbc1824eb9623c88b699803672a5ffa49044847b34b831f09', NULL, NULL, 'acme');
+INSERT INTO redrive.audit VALUES (38, 1798725737396427, 'library', 'token.created', 'token endpoints', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T14:02:17.396427Z"}', '\x66d2fdef5549da883493e54b3b8893f16789b89343a156a04cb5d5175e2b4316', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (39, 1798725737410250, 'endpoints', 'destination.add', 'dst_0d89k2keg55n8rw911w8fa7fxw', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["task.*"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "channels": ["project-1"]}', '\xd30a6ccae0cd98946b7a44d3605e186bfb24a646679fab7b3574f8bc8e48ad18', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (40, 1798725737440788, 'endpoints', 'endpoint.secret_revealed', 'dst_0d89k2keg55n8rw911w8fa7fxw', NULL, NULL, NULL, '\x8f67b8adef4b57670d2f1f3e116766efa092ed89718891b4146c7d89b4ce4376', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (41, 1798725737799499, 'endpoints', 'redrive.plan', 'rdr_0541vr33hbxt9gvs6t6ksx6dz8', 'restored', NULL, '{"digest": "453fb2aad4dea1466791b85d26b641fae166834ac27b89a06564c57992d8b819", "selected": 1, "rate": "10/s", "canary": 20}', '\xce3ecd0967d3c19837dcff80ae5e3c653f0643d93e4dd0afefda8b754775ec3a', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (42, 1798725737799499, 'endpoints', 'redrive.start', 'rdr_0541vr33hbxt9gvs6t6ksx6dz8', 'restored', NULL, '{"digest": "453fb2aad4dea1466791b85d26b641fae166834ac27b89a06564c57992d8b819", "rate": "10/s"}', '\x36b5568b1f927d6549be34ccc385b059862e134dc703a3f6b56aaf1bb254e3d6', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (43, 1798725737985376, 'redrive', 'redrive.done', 'rdr_0541vr33hbxt9gvs6t6ksx6dz8', NULL, NULL, '{"digest": "453fb2aad4dea1466791b85d26b641fae166834ac27b89a06564c57992d8b819", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x63a3e8e789fa81a4d515bcb1e4257f044043034e8952b88a40114a84a511ba22', NULL, NULL, 'initech');
+INSERT INTO redrive.audit VALUES (44, 1798725738105114, 'endpoints', 'destination.add', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', NULL, NULL, '{"url": "http://127.0.0.1:29113/...", "event_types": ["order.paid"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x06d64b4c4c706683e144ad07068776054c4412cce199e1232ff3f2fdf41a6b0c', 'admin', 'api', 'initech');
+INSERT INTO redrive.audit VALUES (45, 1798725738176809, 'redrive', 'destination.disable', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', '410 Gone', 'enabled', 'disabled', '\xaa2a570b305d3011e4090eca6c3c7c9a6a4654082b4781b2466dab8cc7a1b98a', NULL, NULL, 'initech');
+INSERT INTO redrive.audit VALUES (46, 1798725738884240, 'library', 'token.created', 'token jobs', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-31T14:02:18.884240Z"}', '\x6dd02fa1555de5a149a61092396b6e5cbe104dbca38da4a2f12d31d8bb3b7a93', NULL, NULL, '');
+INSERT INTO redrive.audit VALUES (47, 1798725738916772, 'jobs', 'gate.paused', 'handler http/jobs.receipt', 'bad deploy', NULL, '{"age": "run", "pause": 3, "until": null}', '\x93f85ba7288812c1c9e5f1f34eeb02ae9817f6a05ffca041000e9f3f1063f413', 'admin', 'api', '');
+INSERT INTO redrive.audit VALUES (48, 1798725739204058, 'jobs', 'gate.resumed', 'handler http/jobs.receipt', 'fixed', '{"age": "run", "pause": 3, "until": null, "placed_by": "jobs"}', NULL, '\xfa90cd7ffa8d39a05fd66ad213aee54e8636d666868caa2dbea31784d30121f8', 'admin', 'api', '');
+INSERT INTO redrive.audit VALUES (49, 1798725739558185, 'jobs', 'deliveries.cancelled', 'dlv_3j8rk4c5vh4snh6n54sb03b982', 'cancelled by key', NULL, '{"deliveries": 1, "selection": {"ids": 1}}', '\xa9928c15cf19d971a74a117e046721e43995fbe841ce6693586fa9fb74879aa4', 'admin', 'api', 'globex');
 
 
 --
@@ -7213,109 +7213,109 @@ INSERT INTO redrive.audit VALUES (49, 1798695993702150, 'jobs', 'deliveries.canc
 -- Data for Name: dead_letter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 8, 0, 1, 1798695971670976, 1798695971698916, 7880047832668983803, 1798695971698916, 0, 'discarded', 'charge', 'acme', NULL, '', 'permanent', 'rejected');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 7, 0, 1, 1798695971531939, 1798695971654024, 7880047832668983803, 1798695971654024, 0, 'redriven', 'charge', 'acme', NULL, '', 'permanent', 'rejected');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (4, 14, 0, 1, 1798695977304366, 1798695977328288, 7880047832668983803, 1798695977328288, 0, 'discarded', 'charge', 'initech', NULL, '', 'permanent', 'rejected');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (3, 13, 0, 1, 1798695977146137, 1798695977284773, 7880047832668983803, 1798695977284773, 0, 'redriven', 'charge', 'initech', NULL, '', 'permanent', 'rejected');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (5, 21, 0, 1, 1798695983727321, 1798695983786595, 2973221980644504153, 1798695983786595, 0, 'open', 'webhook', 'acme', NULL, 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'permanent', 'gone');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (6, 25, 0, 1, 1798695988679367, 1798695988753089, 2973221980644504153, 1798695988753089, 0, 'open', 'webhook', 'initech', NULL, 'dst_41dj8z87c0f7xbq1rzkb5rypgt', 'permanent', 'gone');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (7, 30, 0, 1, 1798695993209950, 1798695993282069, 2973221980644504153, 1798695993282069, 0, 'open', 'webhook', 'globex', NULL, 'dst_55gryneyqg831bnyan4c830dt0', 'permanent', 'payload_invalid');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 8, 0, 1, 1798725733215380, 1798725733222671, 7880047832668983803, 1798725733222671, 0, 'discarded', 'charge', 'acme', NULL, '', 'permanent', 'rejected');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 7, 0, 1, 1798725733181714, 1798725733209589, 7880047832668983803, 1798725733209589, 0, 'redriven', 'charge', 'acme', NULL, '', 'permanent', 'rejected');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (4, 14, 0, 1, 1798725734518963, 1798725734592748, 7880047832668983803, 1798725734592748, 0, 'discarded', 'charge', 'initech', NULL, '', 'permanent', 'rejected');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (3, 13, 0, 1, 1798725734484207, 1798725734513937, 7880047832668983803, 1798725734513937, 0, 'redriven', 'charge', 'initech', NULL, '', 'permanent', 'rejected');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (5, 21, 0, 1, 1798725736815276, 1798725736832365, 2973221980644504153, 1798725736832365, 0, 'open', 'webhook', 'acme', NULL, 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'permanent', 'gone');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (6, 25, 0, 1, 1798725738167350, 1798725738188408, 2973221980644504153, 1798725738188408, 0, 'open', 'webhook', 'initech', NULL, 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'permanent', 'gone');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (7, 30, 0, 1, 1798725739460484, 1798725739465362, 2973221980644504153, 1798725739465362, 0, 'open', 'webhook', 'globex', NULL, 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'permanent', 'payload_invalid');
 
 
 --
 -- Data for Name: delivery; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery VALUES (1, 1, 2973221980644504153, 1799300759133046, 1798695959133046, 1798695959133046, 24, 1, 0, '\xcec8ac3dce1f8d17d363f5d9aa6858e3', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158', 'webhook', 'umbrella', NULL, 'dst_529s6rttnj6srt9mzncc5et0vb', 'inherited', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (2, NULL, 7880047832668983803, 1798868759167319, 1798695959167319, 1798695959167319, 24, 1, 0, '\xd1bcba4c684b314db2fc174ce77ea0f6', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'umbrella', NULL, '', 'inherited', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (3, NULL, 1454729716378184076, 1830231962080481, 1798695962080481, 1798695962080481, 24, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (4, 3, 2973221980644504153, 1799300767538204, 1798695967538204, 1798695967538204, 24, 1, 0, '\xfe7cfa379650c398a227f6c31e890d79', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f', 'webhook', 'hooli', NULL, 'dst_24rwht5rz0q4vqchejs5a43bpy', 'own', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1798868768048037, 1798695968048037, 1798695968048037, 24, 1, 0, '\x01a2caa25c8a2a0b2480ee756d621966', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'hooli', NULL, '', '01a2caa25c8a2a0b2480ee756d621966', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (6, NULL, 7880047832668983803, 1798868768431625, 1798695968431625, 1798695968431625, 24, 1, 0, '\x01a2caa25e405a6dfd315e19f35d3115', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'hooli', NULL, '', '01a2caa25e405a6dfd315e19f35d3115', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (7, NULL, 7880047832668983803, 1798868771146516, 1798695971146516, 1798695971146516, 24, 1, 0, '\x8a5ae04794509edb6f029d23b7d91731', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'acme', NULL, '', '1', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (8, NULL, 7880047832668983803, 1798868771166989, 1798695971166989, 1798695971166989, 24, 1, 0, '\xe2b79fa21b0943933bc0a54213751a17', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42', 'charge', 'acme', NULL, '', '-1', 'application/json', '\x7b22616d6f756e74223a2d317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (9, NULL, 7880047832668983803, 1798868772404312, 1798695972404312, 1798695972404312, 24, 1, 0, '\x6211b4b3faeb08ce7833aff1e22a64fd', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f', 'charge', 'acme', NULL, '', 'waiting', 'application/json', '\x7b22616d6f756e74223a327d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (10, NULL, 7880047832668983803, 1798868773577789, 1798695973577789, 1798695973577789, 24, 1, 0, '\x191bf0cac5b3c06e4c3631d136b86d84', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'acme', NULL, '', 'redrive/corrected/dlv_72pyft46r98e9kqg55889qa6gq', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (11, NULL, 7880047832668983803, 1798868774052775, 1798695974052775, 1798695974052775, 24, 1, 0, '\x01a2caa274a24587608e6b48a13eeda1', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'acme', NULL, '', '01a2caa274a24587608e6b48a13eeda1', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (12, NULL, 7880047832668983803, 1798868774052775, 1798695974052775, 1798695974052775, 24, 1, 0, '\x01a2caa274a25ac69184b2540590e4f6', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'acme', NULL, '', '01a2caa274a25ac69184b2540590e4f6', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (13, NULL, 7880047832668983803, 1798868776758835, 1798695976758835, 1798695976758835, 24, 1, 0, '\xf26416df842377862d85a64904d0ae97', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'initech', NULL, '', '1', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (14, NULL, 7880047832668983803, 1798868776793756, 1798695976793756, 1798695976793756, 24, 1, 0, '\x5fb7dd87cc0eac2ba8cc76f86390f617', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42', 'charge', 'initech', NULL, '', '-1', 'application/json', '\x7b22616d6f756e74223a2d317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (15, NULL, 7880047832668983803, 1798868778119866, 1798695978119866, 1798695978119866, 24, 1, 0, '\x142a48570da73bfbc95ce83fb40962aa', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f', 'charge', 'initech', NULL, '', 'waiting', 'application/json', '\x7b22616d6f756e74223a327d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (16, NULL, 7880047832668983803, 1798868779027717, 1798695979027717, 1798695979027717, 24, 1, 0, '\x74be87debc301e92919eb318624a31b4', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'initech', NULL, '', 'redrive/corrected/dlv_2zpzerfk0engnthk3pz1hs1xgq', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (17, NULL, 7880047832668983803, 1798868779318760, 1798695979318760, 1798695979318760, 24, 1, 0, '\x695ca5cebd6c65480211a2d9f86bc767', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'initech', NULL, '', 'redrive/unique/95c154e62dd3dc9176f5845ecd8c570a', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (18, NULL, 7880047832668983803, 1798868779318760, 1798695979318760, 1798695979318760, 24, 1, 0, '\x674b97c99abefeecdb11dd23974d9b5e', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'initech', NULL, '', 'redrive/unique/07a72a77bb7d47fa634975895d8a41ef', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (19, 4, 2973221980644504153, 1799300781917188, 1798695981917188, 1798695981917188, 24, 1, 0, '\xbf9a5e1692fd04ebda86a74730d766cb', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'acme', NULL, 'dst_762afnx695k5726re6jrt50zpv', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (20, 4, 6933788577945102183, 1799300783062675, 1798695983062675, 1798695983062675, 3, 1, 0, '\xbe297a4839b88a1ac0f9b06b91c6d001', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'acme', NULL, 'dst_762afnx695k5726re6jrt50zpv', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (21, 6, 2973221980644504153, 1799300783574016, 1798695983574016, 1798695983574016, 24, 1, 0, '\x37eef827b175ba08582326381624b8fd', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'gone', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (22, 7, 2973221980644504153, 1799300783913259, 1798695983913259, 1798695983913259, 24, 1, 0, '\x3c367b136f563dfeb1dd3369bac0ed54', '\x91268ed3f2bb597f8fc94ff243d0777a077ffed91d654aef2563291dab8e4f5a', 'http/redrive.endpoint.disabled', 'acme', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'redrive.endpoint.disabled/729e1a8b5e539757126c07f6179b8247', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (23, 8, 2973221980644504153, 1799300785938991, 1798695985938991, 1798695985938991, 24, 1, 0, '\x638569e75b22f1d5a65c4e8ad3e6c418', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'initech', NULL, 'dst_613kx05ywe1qkfwkyt1feqqyqk', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (24, 8, 6933788577945102183, 1799300787614055, 1798695987614055, 1798695987614055, 3, 1, 0, '\x320325b9572b31c9d653d77720ad3990', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'initech', NULL, 'dst_613kx05ywe1qkfwkyt1feqqyqk', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (25, 10, 2973221980644504153, 1799300788553076, 1798695988553076, 1798695988553076, 24, 1, 0, '\xeabccee93bb63f3deb1c44b81dd07efc', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_41dj8z87c0f7xbq1rzkb5rypgt', 'gone', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (26, 11, 2973221980644504153, 1799300789000084, 1798695989000084, 1798695989000084, 24, 1, 0, '\xabdb28c05b22fa12422bda025d600ff8', '\x03ca341824545ee75d1fc4659c9b513f66e24d2a60d8c517c08aee9fd50a15e1', 'http/redrive.endpoint.disabled', 'initech', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'redrive.endpoint.disabled/081567ccb72d6205eb44d120fa332103', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (27, 12, 2973221980644504153, 1799300790843685, 1798695990843685, 1798695990843685, 24, 1, 0, '\xf09bdc0784f8037296b8fc29fe7689af', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'http/jobs.receipt', 'globex', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'receipt', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (28, 13, 2973221980644504153, 1799300790882645, 1798695990882645, 1798695990882645, 24, 1, 0, '\x6a25b131eaaf78281565683664105a79', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'http/jobs.mail', 'globex', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'mail', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (29, 14, 2973221980644504153, 1799300792901719, 1798695992901719, 1798695992901719, 24, 1, 0, '\x2610fab4d6abceb06d601b7c7da50b5f', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'globex', NULL, 'dst_55gryneyqg831bnyan4c830dt0', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (30, 15, 2973221980644504153, 1799300792926721, 1798695992926721, 1798695992926721, 24, 1, 0, '\xc7df5f41177dc9c25768b29959752657', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'globex', NULL, 'dst_55gryneyqg831bnyan4c830dt0', '2', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (31, 16, 2973221980644504153, 1799387193633080, 1798695993633080, 1798782393633080, 24, 1, 0, '\xf975c96579106ee8773561e1fc4bb10b', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.remind', 'globex', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'reminder', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (32, 17, 2973221980644504153, 1799304395775975, 1798695995775975, 1798699595775975, 24, 1, 0, '\x33180fabaa9b651e7dc9728fec287dcb', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'http/jobs.receipt', 'globex', NULL, 'dst_75xbbsk068n39acy5pswvk9z2e', 'job', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (33, 18, 2973221980644504153, 1799304395846028, 1798695995846028, 1798699595846028, 24, 1, 0, '\x9dc3b3486fc1cbd3dddeba9735f84ff9', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a', 'webhook', 'acme', NULL, 'dst_762afnx695k5726re6jrt50zpv', 'channel', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (34, 19, 2973221980644504153, 1799304395855658, 1798695995855658, 1798699595855658, 24, 1, 0, '\xbdf2931097168ad2f41621bb6153f517', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633', 'webhook', 'globex', NULL, 'dst_55gryneyqg831bnyan4c830dt0', 'valid', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (35, 20, 2973221980644504153, 1799304395865659, 1798695995865659, 1798699595865659, 24, 1, 0, '\x0ee53fa3548fa52189cdab8b331c3b18', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', 'webhook', 'globex', NULL, 'dst_55gryneyqg831bnyan4c830dt0', 'invalid', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (1, 1, 2973221980644504153, 1799330529087751, 1798725729087751, 1798725729087751, 24, 1, 0, '\x96dca4f10fcee8f94055eaad9b13f80a', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158', 'webhook', 'umbrella', NULL, 'dst_1myer91vvv8dp153wv5rw9xhpm', 'inherited', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (2, NULL, 7880047832668983803, 1798898529100372, 1798725729100372, 1798725729100372, 24, 1, 0, '\xd1bcba4c684b314db2fc174ce77ea0f6', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'umbrella', NULL, '', 'inherited', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (3, NULL, 1454729716378184076, 1830261730191615, 1798725730191615, 1798725730191615, 24, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (4, 3, 2973221980644504153, 1799330532023031, 1798725732023031, 1798725732023031, 24, 1, 0, '\xa27a032e0fd1c0b1c68f7eed3dcba07c', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f', 'webhook', 'hooli', NULL, 'dst_13bdgg1qjk7b95rgrgs80hyn8k', 'own', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1798898532123704, 1798725732123704, 1798725732123704, 24, 1, 0, '\x01a2cc6886f98862f09beba761b7e550', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'hooli', NULL, '', '01a2cc6886f98862f09beba761b7e550', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (6, NULL, 7880047832668983803, 1798898532237341, 1798725732237341, 1798725732237341, 24, 1, 0, '\x01a2cc68875e8620939626fbd3cd4deb', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'hooli', NULL, '', '01a2cc68875e8620939626fbd3cd4deb', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (7, NULL, 7880047832668983803, 1798898533085023, 1798725733085023, 1798725733085023, 24, 1, 0, '\x8a5ae04794509edb6f029d23b7d91731', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'acme', NULL, '', '1', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (8, NULL, 7880047832668983803, 1798898533090770, 1798725733090770, 1798725733090770, 24, 1, 0, '\xe2b79fa21b0943933bc0a54213751a17', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42', 'charge', 'acme', NULL, '', '-1', 'application/json', '\x7b22616d6f756e74223a2d317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (9, NULL, 7880047832668983803, 1798898533369876, 1798725733369876, 1798725733369876, 24, 1, 0, '\x6211b4b3faeb08ce7833aff1e22a64fd', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f', 'charge', 'acme', NULL, '', 'waiting', 'application/json', '\x7b22616d6f756e74223a327d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (10, NULL, 7880047832668983803, 1798898533647435, 1798725733647435, 1798725733647435, 24, 1, 0, '\x191bf0cac5b3c06e4c3631d136b86d84', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'acme', NULL, '', 'redrive/corrected/dlv_72pyft46r98e9kqg55889qa6gq', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (11, NULL, 7880047832668983803, 1798898533763918, 1798725733763918, 1798725733763918, 24, 1, 0, '\x01a2cc688d82328687bd958edbe4cd35', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'acme', NULL, '', '01a2cc688d82328687bd958edbe4cd35', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (12, NULL, 7880047832668983803, 1798898533763918, 1798725733763918, 1798725733763918, 24, 1, 0, '\x01a2cc688d82eb04c37b9d133bf1f078', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'acme', NULL, '', '01a2cc688d82eb04c37b9d133bf1f078', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (13, NULL, 7880047832668983803, 1798898534387584, 1798725734387584, 1798725734387584, 24, 1, 0, '\xf26416df842377862d85a64904d0ae97', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'initech', NULL, '', '1', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (14, NULL, 7880047832668983803, 1798898534394436, 1798725734394436, 1798725734394436, 24, 1, 0, '\x5fb7dd87cc0eac2ba8cc76f86390f617', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42', 'charge', 'initech', NULL, '', '-1', 'application/json', '\x7b22616d6f756e74223a2d317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (15, NULL, 7880047832668983803, 1798898534764772, 1798725734764772, 1798725734764772, 24, 1, 0, '\x142a48570da73bfbc95ce83fb40962aa', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f', 'charge', 'initech', NULL, '', 'waiting', 'application/json', '\x7b22616d6f756e74223a327d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (16, NULL, 7880047832668983803, 1798898535028564, 1798725735028564, 1798725735028564, 24, 1, 0, '\x74be87debc301e92919eb318624a31b4', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5', 'charge', 'initech', NULL, '', 'redrive/corrected/dlv_2zpzerfk0engnthk3pz1hs1xgq', 'application/json', '\x7b22616d6f756e74223a317d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (17, NULL, 7880047832668983803, 1798898535141718, 1798725735141718, 1798725735141718, 24, 1, 0, '\x3db92975475a407b429b0685f8ac2efe', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'initech', NULL, '', 'redrive/unique/ff025ddb0bc65eea91d308635428fa28', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (18, NULL, 7880047832668983803, 1798898535141718, 1798725735141718, 1798725735141718, 24, 1, 0, '\xcff66247f592de40e7b9da453f866d4d', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0', 'charge', 'initech', NULL, '', 'redrive/unique/43da5fd6be2f0bcf99ffb2a7384cbad2', 'application/json', '\x7b22616d6f756e74223a337d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (19, 4, 2973221980644504153, 1799330536133538, 1798725736133538, 1798725736133538, 24, 1, 0, '\xc0909bd7dbb69adf51e98eab72780c8c', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'acme', NULL, 'dst_5p1w1mgrpnq89tg42h6t2amsjq', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (20, 4, 6933788577945102183, 1799330536515629, 1798725736515629, 1798725736515629, 3, 1, 0, '\x6424d46d0651356edfa786d9f6d84db6', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'acme', NULL, 'dst_5p1w1mgrpnq89tg42h6t2amsjq', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (21, 6, 2973221980644504153, 1799330536759548, 1798725736759548, 1798725736759548, 24, 1, 0, '\xcc4480759bfa9790db8ab50b7d70f41e', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'gone', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (22, 7, 2973221980644504153, 1799330536887236, 1798725736887236, 1798725736887236, 24, 1, 0, '\x826a8efa857f77dcdd7da61f9f7589a6', '\xc864989ae82c053b05e0a6409ccf37d7a1256eb5d7d7fa46e308fbeb3478e58d', 'http/redrive.endpoint.disabled', 'acme', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'redrive.endpoint.disabled/fc2446ae15c3847f4a26025d29e2829f', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (23, 8, 2973221980644504153, 1799330537461560, 1798725737461560, 1798725737461560, 24, 1, 0, '\x290701a825152b3c2ee1e1cbbf1e5f82', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'initech', NULL, 'dst_0d89k2keg55n8rw911w8fa7fxw', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (24, 8, 6933788577945102183, 1799330537874348, 1798725737874348, 1798725737874348, 3, 1, 0, '\x1bb999e81ebd41c223649170a2e0ce48', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', 'webhook', 'initech', NULL, 'dst_0d89k2keg55n8rw911w8fa7fxw', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (25, 10, 2973221980644504153, 1799330538117587, 1798725738117587, 1798725738117587, 24, 1, 0, '\xd3be780bbcd6f56b0b8988e994558654', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'gone', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (26, 11, 2973221980644504153, 1799330538243832, 1798725738243832, 1798725738243832, 24, 1, 0, '\x839dc05fb80c204ca7b641b5460392ec', '\x1a37b656583c79811c8205b57d971a75960a741d5d920914ada8e668a4f7fb90', 'http/redrive.endpoint.disabled', 'initech', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'redrive.endpoint.disabled/ca1f559e2f39996f720166fff02be8cf', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (27, 12, 2973221980644504153, 1799330538899967, 1798725738899967, 1798725738899967, 24, 1, 0, '\x62170b80d3692e2bd8f6b6b742476467', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'http/jobs.receipt', 'globex', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'receipt', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (28, 13, 2973221980644504153, 1799330538907574, 1798725738907574, 1798725738907574, 24, 1, 0, '\xe93a2b35c55fb1e7c06392eb0e5d23db', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'http/jobs.mail', 'globex', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'mail', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (29, 14, 2973221980644504153, 1799330539375603, 1798725739375603, 1798725739375603, 24, 1, 0, '\xbf662b0deedde69b275b8ab11fe19229', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'globex', NULL, 'dst_0bnya3d7xn1g7dmswnevn9nn3p', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (30, 15, 2973221980644504153, 1799330539389788, 1798725739389788, 1798725739389788, 24, 1, 0, '\xdcf0de1915603e2888738f176efc22d4', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'globex', NULL, 'dst_0bnya3d7xn1g7dmswnevn9nn3p', '2', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (31, 16, 2973221980644504153, 1799416939541142, 1798725739541142, 1798812139541142, 24, 1, 0, '\x724626461771266b1354a4cac035a502', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.remind', 'globex', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'reminder', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (32, 17, 2973221980644504153, 1799334140415195, 1798725740415195, 1798729340415195, 24, 1, 0, '\x73aa91626850c50dc75c211e889d5d03', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'http/jobs.receipt', 'globex', NULL, 'dst_6357rpv2psd6vytzya74an34sf', 'job', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (33, 18, 2973221980644504153, 1799334140429284, 1798725740429284, 1798729340429284, 24, 1, 0, '\x90669251daa9224245566408e75a6b23', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a', 'webhook', 'acme', NULL, 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'channel', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (34, 19, 2973221980644504153, 1799334140432480, 1798725740432480, 1798729340432480, 24, 1, 0, '\x298970c07e39f0c4469764feeaa661d2', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633', 'webhook', 'globex', NULL, 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'valid', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (35, 20, 2973221980644504153, 1799334140435437, 1798725740435437, 1798729340435437, 24, 1, 0, '\x445dde3dfa7cee2c12b4bc041bbedd87', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', 'webhook', 'globex', NULL, 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'invalid', 'application/json', NULL, NULL, NULL);
 
 
 --
 -- Data for Name: delivery_state; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery_state VALUES (1, 6719790070643480654, 5084891973092148426, 1799300759133046, 1798695959133046, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7351424393094370573, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (2, 739106243005960761, 8894093063900118654, 1798868759167319, 1798695959167319, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7351424393094370573, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (3, 4226838477263479677, 2860931632174279759, 1830231962080481, 1798695962080481, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (5, 739106243005960761, 1934528811456837552, 1798868768048037, 1798695968048037, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (6, 739106243005960761, 1934528811456837552, 1798868768431625, 1798695968431625, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (4, 6719790070643480654, 1533098226192401830, 1799300767538204, 1798695967538204, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (8, 739106243005960761, 6334668050736621745, 1798868771166989, 1798695971166989, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (9, 739106243005960761, 6334668050736621745, 1798868772404312, 1798695972404312, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 1, NULL, NULL, NULL, true, NULL);
-INSERT INTO redrive.delivery_state VALUES (10, 739106243005960761, 6334668050736621745, 1798868773577789, 1798695973577789, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (11, 739106243005960761, 6334668050736621745, 1798868774052775, 1798695974052775, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (12, 739106243005960761, 6334668050736621745, 1798868774052775, 1798695974052775, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (7, 739106243005960761, 6334668050736621745, 1798868774698030, 1798695974698030, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (14, 739106243005960761, 3754152202110015385, 1798868776793756, 1798695976793756, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (15, 739106243005960761, 3754152202110015385, 1798868778119866, 1798695978119866, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 4208241572507219207, 1, NULL, NULL, NULL, true, NULL);
-INSERT INTO redrive.delivery_state VALUES (16, 739106243005960761, 3754152202110015385, 1798868779027717, 1798695979027717, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (17, 739106243005960761, 3754152202110015385, 1798868779318760, 1798695979318760, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (18, 739106243005960761, 3754152202110015385, 1798868779318760, 1798695979318760, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (13, 739106243005960761, 3754152202110015385, 1798868779753923, 1798695979753923, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (19, 6719790070643480654, 6305378233569645251, 1799300781917188, 1798695981917188, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (20, 6719790070643480654, 6305378233569645251, 1799300783062675, 1798695983062675, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (21, 6719790070643480654, 2450403831025195329, 1799300783574016, 1798695983574016, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (22, 3497654140812350345, 4460818372965200806, 1799300783940073, 1798695983940073, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 26814, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (23, 6719790070643480654, 6535101490796427232, 1799300785938991, 1798695985938991, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (24, 6719790070643480654, 6535101490796427232, 1799300787614055, 1798695987614055, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (25, 6719790070643480654, 598854888896957015, 1799300788553076, 1798695988553076, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (26, 3497654140812350345, 7012343522010472504, 1799300789036228, 1798695989036228, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, 36144, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (28, 7974486146694833611, 6043394587042981709, 1799300790882645, 1798695990882645, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (27, 7135056989565331672, 7609077789940342296, 1799300790843685, 1798695990843685, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (29, 6719790070643480654, 974259028204416745, 1799300792901719, 1798695992901719, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (30, 6719790070643480654, 974259028204416745, 1799300792926721, 1798695992926721, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'payload_invalid', 2078065776465099072, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (31, 6359641534410803373, 8777156739329725988, 1799387193633080, 1798782393633080, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (32, 7135056989565331672, 7609077789940342296, 1799304395775975, 1798699595775975, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (33, 6719790070643480654, 6305378233569645251, 1799304395846028, 1798699595846028, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 1, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (34, 6719790070643480654, 974259028204416745, 1799304395855658, 1798699595855658, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (35, 6719790070643480654, 974259028204416745, 1799304395865659, 1798699595865659, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (1, 6719790070643480654, 4298995552545406521, 1799330529087751, 1798725729087751, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7351424393094370573, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (2, 739106243005960761, 8894093063900118654, 1798898529100372, 1798725729100372, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7351424393094370573, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (3, 4226838477263479677, 2860931632174279759, 1830261730191615, 1798725730191615, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (5, 739106243005960761, 1934528811456837552, 1798898532123704, 1798725732123704, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (6, 739106243005960761, 1934528811456837552, 1798898532237341, 1798725732237341, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (4, 6719790070643480654, 7668808332919125960, 1799330532023031, 1798725732023031, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 5124353110810406005, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (8, 739106243005960761, 6334668050736621745, 1798898533090770, 1798725733090770, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (9, 739106243005960761, 6334668050736621745, 1798898533369876, 1798725733369876, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 1, NULL, NULL, NULL, true, NULL);
+INSERT INTO redrive.delivery_state VALUES (10, 739106243005960761, 6334668050736621745, 1798898533647435, 1798725733647435, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (11, 739106243005960761, 6334668050736621745, 1798898533763918, 1798725733763918, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (12, 739106243005960761, 6334668050736621745, 1798898533763918, 1798725733763918, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (7, 739106243005960761, 6334668050736621745, 1798898533922608, 1798725733922608, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (14, 739106243005960761, 3754152202110015385, 1798898534394436, 1798725734394436, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (15, 739106243005960761, 3754152202110015385, 1798898534764772, 1798725734764772, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 4208241572507219207, 1, NULL, NULL, NULL, true, NULL);
+INSERT INTO redrive.delivery_state VALUES (16, 739106243005960761, 3754152202110015385, 1798898535028564, 1798725735028564, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (17, 739106243005960761, 3754152202110015385, 1798898535141718, 1798725735141718, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (18, 739106243005960761, 3754152202110015385, 1798898535141718, 1798725735141718, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (13, 739106243005960761, 3754152202110015385, 1798898535258243, 1798725735258243, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (19, 6719790070643480654, 2509114348913037879, 1799330536133538, 1798725736133538, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (20, 6719790070643480654, 2509114348913037879, 1799330536515629, 1798725736515629, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (21, 6719790070643480654, 2551263184244876879, 1799330536759548, 1798725736759548, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (22, 3497654140812350345, 5816145435379198165, 1799330536900186, 1798725736900186, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 12950, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (23, 6719790070643480654, 3131733854171270618, 1799330537461560, 1798725737461560, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (24, 6719790070643480654, 3131733854171270618, 1799330537874348, 1798725737874348, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (25, 6719790070643480654, 3368173343560892989, 1799330538117587, 1798725738117587, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 4208241572507219207, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (26, 3497654140812350345, 1906885375902195572, 1799330538255615, 1798725738255615, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, 11783, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (28, 7974486146694833611, 298688411542656744, 1799330538907574, 1798725738907574, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (27, 7135056989565331672, 274015854360273599, 1799330538899967, 1798725738899967, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (29, 6719790070643480654, 545966386649941773, 1799330539375603, 1798725739375603, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (30, 6719790070643480654, 545966386649941773, 1799330539389788, 1798725739389788, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'payload_invalid', 2078065776465099072, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (31, 6359641534410803373, 3900269092222987089, 1799416939541142, 1798812139541142, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (32, 7135056989565331672, 274015854360273599, 1799334140415195, 1798729340415195, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (33, 6719790070643480654, 2509114348913037879, 1799334140429284, 1798729340429284, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (34, 6719790070643480654, 545966386649941773, 1799334140432480, 1798729340432480, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (35, 6719790070643480654, 545966386649941773, 1799334140435437, 1798729340435437, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: destination; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.destination VALUES ('dst_762afnx695k5726re6jrt50zpv', 'acme', 'endpoint-e6jrt50zpv', NULL, 'http://127.0.0.1:11007/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798695981722174, 1798695981722174, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_529s6rttnj6srt9mzncc5et0vb', 'umbrella', 'endpoint-zncc5et0vb~removed', NULL, 'http://127.0.0.1:11007/status/204', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798695961020328, 'inherited from environment production', 1798695959051205, 1798695959051205, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_24rwht5rz0q4vqchejs5a43bpy', 'hooli', 'board', NULL, 'http://127.0.0.1:11007/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"permanent","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798695965543129, 1798695965543129, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_75xbbsk068n39acy5pswvk9z2e', '', 'jobs', NULL, 'http://127.0.0.1:11007/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798695963917047, 1798695963917047, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_55gryneyqg831bnyan4c830dt0', 'globex', 'orders', NULL, 'http://127.0.0.1:11007/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"permanent","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798695964714646, 1798695964714646, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'acme', 'endpoint-0rzbk1x66h', NULL, 'http://127.0.0.1:11007/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798695983756082, '410 Gone', 1798695983541964, 1798695983756082, 2973221980644504153, 24, 604800000000, NULL, 1798695983756082, 1798699583756082, NULL);
-INSERT INTO redrive.destination VALUES ('dst_613kx05ywe1qkfwkyt1feqqyqk', 'initech', 'endpoint-yt1feqqyqk', NULL, 'http://127.0.0.1:11007/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798695985703616, 1798695985703616, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 'initech', 'endpoint-rzkb5rypgt', NULL, 'http://127.0.0.1:11007/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798695988722155, '410 Gone', 1798695988515788, 1798695988722155, 2973221980644504153, 24, 604800000000, NULL, 1798695988722155, 1798699588722155, NULL);
+INSERT INTO redrive.destination VALUES ('dst_5p1w1mgrpnq89tg42h6t2amsjq', 'acme', 'endpoint-2h6t2amsjq', NULL, 'http://127.0.0.1:29113/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798725736070702, 1798725736070702, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_1myer91vvv8dp153wv5rw9xhpm', 'umbrella', 'endpoint-wv5rw9xhpm~removed', NULL, 'http://127.0.0.1:29113/status/204', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798725729775721, 'inherited from environment production', 1798725729043178, 1798725729043178, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_13bdgg1qjk7b95rgrgs80hyn8k', 'hooli', 'board', NULL, 'http://127.0.0.1:29113/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"permanent","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798725731496705, 1798725731496705, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_6357rpv2psd6vytzya74an34sf', '', 'jobs', NULL, 'http://127.0.0.1:29113/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798725731088777, 1798725731088777, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_0bnya3d7xn1g7dmswnevn9nn3p', 'globex', 'orders', NULL, 'http://127.0.0.1:29113/status/200', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"permanent","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798725731307236, 1798725731307236, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'acme', 'endpoint-p07vh1ys2x', NULL, 'http://127.0.0.1:29113/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798725736823562, '410 Gone', 1798725736745868, 1798725736823562, 2973221980644504153, 24, 604800000000, NULL, 1798725736823562, 1798729336823562, NULL);
+INSERT INTO redrive.destination VALUES ('dst_0d89k2keg55n8rw911w8fa7fxw', 'initech', 'endpoint-11w8fa7fxw', NULL, 'http://127.0.0.1:29113/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","channels":["project-1"],"client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798725737410250, 1798725737410250, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'initech', 'endpoint-2sgdnnw8wq', NULL, 'http://127.0.0.1:29113/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798725738176809, '410 Gone', 1798725738105114, 1798725738176809, 2973221980644504153, 24, 604800000000, NULL, 1798725738176809, 1798729338176809, NULL);
 
 
 --
@@ -7338,33 +7338,33 @@ INSERT INTO redrive.endpoint_template VALUES (1, '{"event_types": {}, "policy": 
 -- Data for Name: error_stack; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.error_stack VALUES (3730223262684291960, 7, 1798695971654024, '[["redrive.domain.signals.Permanent","raised",[["shop.py",31,"charge",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (3730223262684291960, 7, 1798725733209589, '[["redrive.domain.signals.Permanent","raised",[["shop.py",31,"charge",true,0]]]]');
 
 
 --
 -- Data for Name: event; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.event VALUES (1, 1798695959133046, NULL, NULL, 1, 1, '\x2886bd1a4254d1e22fa1eedee3c90c3d', 'inherited', 'order.paid', 'umbrella', NULL, 'application/json', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158', '\x7b226f72646572223a307d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (2, 1798695967035650, NULL, NULL, 1, 0, '\x77c951c5bea30c0d6c3d86264e7d64c9', 'other', 'task.done', 'hooli', NULL, 'application/json', '\x047bab0983e296378b395982dccd3cbb63d9ad0112b9896617fcefa5b242bb7b', '\x7b227461736b223a20317d', NULL, NULL, NULL, 'project-2');
-INSERT INTO redrive.event VALUES (3, 1798695967538204, NULL, NULL, 1, 1, '\x8623c5ffd63296b3c7d7fa25458ecefa', 'own', 'task.done', 'hooli', NULL, 'application/json', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f', '\x7b227461736b223a20327d', NULL, NULL, NULL, 'project-1');
-INSERT INTO redrive.event VALUES (4, 1798695981917188, NULL, NULL, 1, 1, '\x831b37048e5cf43b5fa8014957b3ff33', '1', 'task.done', 'acme', NULL, 'application/json', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', '\x7b227461736b223a317d', NULL, NULL, NULL, 'project-1');
-INSERT INTO redrive.event VALUES (5, 1798695981969408, NULL, NULL, 1, 0, '\x4cef01c229238ab301bf43e634ca8347', '2', 'task.done', 'acme', NULL, 'application/json', '\x63287ee1408b00eaaa574cf0c7f49c97729cb1190ca46256f711f80c572595a9', '\x7b227461736b223a327d', NULL, NULL, NULL, 'project-2');
-INSERT INTO redrive.event VALUES (6, 1798695983574016, NULL, NULL, 1, 1, '\x42cc3dfc122a0ebb333c06b3bbbcdfdb', 'gone', 'order.paid', 'acme', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (7, 1798695983913259, NULL, NULL, 1, 1, '\x0eec310072f5b5934cb4aee763305912', 'redrive.endpoint.disabled/729e1a8b5e539757126c07f6179b8247', 'redrive.endpoint.disabled', 'acme', NULL, 'application/json', '\x91268ed3f2bb597f8fc94ff243d0777a077ffed91d654aef2563291dab8e4f5a', '\x7b22656e64706f696e745f6964223a226473745f367172627468627a386a71657173306330727a626b3178363668222c226661696c696e675f73696e6365223a22323032362d31322d33315430353a34363a32332e3832383139365a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a2261636d65222c2275726c223a22687474703a2f2f3132372e302e302e313a31313030372f7374617475732f343130227d', 'dst_75xbbsk068n39acy5pswvk9z2e', NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (8, 1798695985938991, NULL, NULL, 1, 1, '\x68602ebd0591943c35c6e2f13713d7e9', '1', 'task.done', 'initech', NULL, 'application/json', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', '\x7b227461736b223a317d', NULL, NULL, NULL, 'project-1');
-INSERT INTO redrive.event VALUES (9, 1798695985978352, NULL, NULL, 1, 0, '\x7f706b0799f967db429082c2d238b18e', '2', 'task.done', 'initech', NULL, 'application/json', '\x63287ee1408b00eaaa574cf0c7f49c97729cb1190ca46256f711f80c572595a9', '\x7b227461736b223a327d', NULL, NULL, NULL, 'project-2');
-INSERT INTO redrive.event VALUES (10, 1798695988553076, NULL, NULL, 1, 1, '\xd54484eb2782f35fb49cdb22ef9c538d', 'gone', 'order.paid', 'initech', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (11, 1798695989000084, NULL, NULL, 1, 1, '\xda75831504caea571c85dbf4b30262ab', 'redrive.endpoint.disabled/081567ccb72d6205eb44d120fa332103', 'redrive.endpoint.disabled', 'initech', NULL, 'application/json', '\x03ca341824545ee75d1fc4659c9b513f66e24d2a60d8c517c08aee9fd50a15e1', '\x7b22656e64706f696e745f6964223a226473745f3431646a387a38376330663778627131727a6b62357279706774222c226661696c696e675f73696e6365223a22323032362d31322d33315430353a34363a32382e3833343130345a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a22696e6974656368222c2275726c223a22687474703a2f2f3132372e302e302e313a31313030372f7374617475732f343130227d', 'dst_75xbbsk068n39acy5pswvk9z2e', NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (12, 1798695990843685, NULL, NULL, 1, 1, '\xf9e48b6fa6210f7baf3850c011df53d3', 'receipt', 'jobs.receipt', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 3, NULL, NULL);
-INSERT INTO redrive.event VALUES (13, 1798695990882645, NULL, NULL, 1, 1, '\x102bbd93003e7cddce14b486fe3285c7', 'mail', 'jobs.mail', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 3, NULL, NULL);
-INSERT INTO redrive.event VALUES (14, 1798695992901719, NULL, NULL, 1, 1, '\xee23dbc73e98516d2fbe2fdb28fa98e7', '1', 'order.paid', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 1, NULL, NULL);
-INSERT INTO redrive.event VALUES (15, 1798695992926721, NULL, NULL, 1, 1, '\xaffafcd9ffe32d1ff7e0a626fe3b82b3', '2', 'order.paid', 'globex', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', NULL, 2, NULL, NULL);
-INSERT INTO redrive.event VALUES (16, 1798695993633080, NULL, NULL, 1, 1, '\x67efaa2c89ae5c3c1f918d67c7d08fe1', 'reminder', 'jobs.remind', 'globex', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', 'dst_75xbbsk068n39acy5pswvk9z2e', NULL, 1798782393633080, NULL);
-INSERT INTO redrive.event VALUES (17, 1798695995775975, NULL, NULL, 1, 1, '\x38635aba46b32987e94155aa45e97c2b', 'job', 'jobs.receipt', 'globex', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', NULL, NULL, 1798699595775975, NULL);
-INSERT INTO redrive.event VALUES (18, 1798695995846028, NULL, NULL, 1, 1, '\x8a1d1bda0ae6d104a3bfcd510f57ee70', 'channel', 'task.done', 'acme', NULL, 'application/json', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a', '\x7b227461736b223a337d', NULL, NULL, 1798699595846028, 'project-1');
-INSERT INTO redrive.event VALUES (19, 1798695995855658, NULL, NULL, 1, 1, '\x56d7c9336916e48e93a631cf235a5d2d', 'valid', 'order.paid', 'globex', NULL, 'application/json', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633', '\x7b22746f74616c223a357d', NULL, 2, 1798699595855658, NULL);
-INSERT INTO redrive.event VALUES (20, 1798695995865659, NULL, NULL, 1, 1, '\x26783c1406382bfa668e422d10dcf855', 'invalid', 'order.paid', 'globex', NULL, 'application/json', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', '\x7b226f72646572223a337d', NULL, 2, 1798699595865659, NULL);
+INSERT INTO redrive.event VALUES (1, 1798725729087751, NULL, NULL, 1, 1, '\x2886bd1a4254d1e22fa1eedee3c90c3d', 'inherited', 'order.paid', 'umbrella', NULL, 'application/json', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158', '\x7b226f72646572223a307d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (2, 1798725731926709, NULL, NULL, 1, 0, '\x77c951c5bea30c0d6c3d86264e7d64c9', 'other', 'task.done', 'hooli', NULL, 'application/json', '\x047bab0983e296378b395982dccd3cbb63d9ad0112b9896617fcefa5b242bb7b', '\x7b227461736b223a20317d', NULL, NULL, NULL, 'project-2');
+INSERT INTO redrive.event VALUES (3, 1798725732023031, NULL, NULL, 1, 1, '\x8623c5ffd63296b3c7d7fa25458ecefa', 'own', 'task.done', 'hooli', NULL, 'application/json', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f', '\x7b227461736b223a20327d', NULL, NULL, NULL, 'project-1');
+INSERT INTO redrive.event VALUES (4, 1798725736133538, NULL, NULL, 1, 1, '\x831b37048e5cf43b5fa8014957b3ff33', '1', 'task.done', 'acme', NULL, 'application/json', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', '\x7b227461736b223a317d', NULL, NULL, NULL, 'project-1');
+INSERT INTO redrive.event VALUES (5, 1798725736148456, NULL, NULL, 1, 0, '\x4cef01c229238ab301bf43e634ca8347', '2', 'task.done', 'acme', NULL, 'application/json', '\x63287ee1408b00eaaa574cf0c7f49c97729cb1190ca46256f711f80c572595a9', '\x7b227461736b223a327d', NULL, NULL, NULL, 'project-2');
+INSERT INTO redrive.event VALUES (6, 1798725736759548, NULL, NULL, 1, 1, '\x42cc3dfc122a0ebb333c06b3bbbcdfdb', 'gone', 'order.paid', 'acme', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (7, 1798725736887236, NULL, NULL, 1, 1, '\x481650c4c639d0e5e57aaed65f561fcc', 'redrive.endpoint.disabled/fc2446ae15c3847f4a26025d29e2829f', 'redrive.endpoint.disabled', 'acme', NULL, 'application/json', '\xc864989ae82c053b05e0a6409ccf37d7a1256eb5d7d7fa46e308fbeb3478e58d', '\x7b22656e64706f696e745f6964223a226473745f36776474333673386566326d6730766770303776683179733278222c226661696c696e675f73696e6365223a22323032362d31322d33315431343a30323a31362e3834393630325a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a2261636d65222c2275726c223a22687474703a2f2f3132372e302e302e313a32393131332f7374617475732f343130227d', 'dst_6357rpv2psd6vytzya74an34sf', NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (8, 1798725737461560, NULL, NULL, 1, 1, '\x68602ebd0591943c35c6e2f13713d7e9', '1', 'task.done', 'initech', NULL, 'application/json', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb', '\x7b227461736b223a317d', NULL, NULL, NULL, 'project-1');
+INSERT INTO redrive.event VALUES (9, 1798725737472562, NULL, NULL, 1, 0, '\x7f706b0799f967db429082c2d238b18e', '2', 'task.done', 'initech', NULL, 'application/json', '\x63287ee1408b00eaaa574cf0c7f49c97729cb1190ca46256f711f80c572595a9', '\x7b227461736b223a327d', NULL, NULL, NULL, 'project-2');
+INSERT INTO redrive.event VALUES (10, 1798725738117587, NULL, NULL, 1, 1, '\xd54484eb2782f35fb49cdb22ef9c538d', 'gone', 'order.paid', 'initech', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (11, 1798725738243832, NULL, NULL, 1, 1, '\x7853de4e49a3fa6dbbfa87089d7816d8', 'redrive.endpoint.disabled/ca1f559e2f39996f720166fff02be8cf', 'redrive.endpoint.disabled', 'initech', NULL, 'application/json', '\x1a37b656583c79811c8205b57d971a75960a741d5d920914ada8e668a4f7fb90', '\x7b22656e64706f696e745f6964223a226473745f367670746b7867633978683161766672327367646e6e77387771222c226661696c696e675f73696e6365223a22323032362d31322d33315431343a30323a31382e3230393437385a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a22696e6974656368222c2275726c223a22687474703a2f2f3132372e302e302e313a32393131332f7374617475732f343130227d', 'dst_6357rpv2psd6vytzya74an34sf', NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (12, 1798725738899967, NULL, NULL, 1, 1, '\xf9e48b6fa6210f7baf3850c011df53d3', 'receipt', 'jobs.receipt', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 3, NULL, NULL);
+INSERT INTO redrive.event VALUES (13, 1798725738907574, NULL, NULL, 1, 1, '\x102bbd93003e7cddce14b486fe3285c7', 'mail', 'jobs.mail', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 3, NULL, NULL);
+INSERT INTO redrive.event VALUES (14, 1798725739375603, NULL, NULL, 1, 1, '\xee23dbc73e98516d2fbe2fdb28fa98e7', '1', 'order.paid', 'globex', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x7b226f72646572223a317d', NULL, 1, NULL, NULL);
+INSERT INTO redrive.event VALUES (15, 1798725739389788, NULL, NULL, 1, 1, '\xaffafcd9ffe32d1ff7e0a626fe3b82b3', '2', 'order.paid', 'globex', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', NULL, 2, NULL, NULL);
+INSERT INTO redrive.event VALUES (16, 1798725739541142, NULL, NULL, 1, 1, '\x67efaa2c89ae5c3c1f918d67c7d08fe1', 'reminder', 'jobs.remind', 'globex', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', 'dst_6357rpv2psd6vytzya74an34sf', NULL, 1798812139541142, NULL);
+INSERT INTO redrive.event VALUES (17, 1798725740415195, NULL, NULL, 1, 1, '\x38635aba46b32987e94155aa45e97c2b', 'job', 'jobs.receipt', 'globex', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', NULL, NULL, 1798729340415195, NULL);
+INSERT INTO redrive.event VALUES (18, 1798725740429284, NULL, NULL, 1, 1, '\x8a1d1bda0ae6d104a3bfcd510f57ee70', 'channel', 'task.done', 'acme', NULL, 'application/json', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a', '\x7b227461736b223a337d', NULL, NULL, 1798729340429284, 'project-1');
+INSERT INTO redrive.event VALUES (19, 1798725740432480, NULL, NULL, 1, 1, '\x56d7c9336916e48e93a631cf235a5d2d', 'valid', 'order.paid', 'globex', NULL, 'application/json', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633', '\x7b22746f74616c223a357d', NULL, 2, 1798729340432480, NULL);
+INSERT INTO redrive.event VALUES (20, 1798725740435437, NULL, NULL, 1, 1, '\x26783c1406382bfa668e422d10dcf855', 'invalid', 'order.paid', 'globex', NULL, 'application/json', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', '\x7b226f72646572223a337d', NULL, 2, 1798729340435437, NULL);
 
 
 --
@@ -7383,8 +7383,8 @@ INSERT INTO redrive.event VALUES (20, 1798695995865659, NULL, NULL, 1, 1, '\x267
 -- Data for Name: failure_streak; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.failure_streak VALUES ('dst_6qrbthbz8jqeqs0c0rzbk1x66h', 1798695983828196, 1798695983828196, 1);
-INSERT INTO redrive.failure_streak VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 1798695988834104, 1798695988834104, 1);
+INSERT INTO redrive.failure_streak VALUES ('dst_6wdt36s8ef2mg0vgp07vh1ys2x', 1798725736849602, 1798725736849602, 1);
+INSERT INTO redrive.failure_streak VALUES ('dst_6vptkxgc9xh1avfr2sgdnnw8wq', 1798725738209478, 1798725738209478, 1);
 
 
 --
@@ -7409,60 +7409,60 @@ INSERT INTO redrive.failure_streak VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 179
 -- Data for Name: gate; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (1, NULL, NULL, 0, NULL, 1798695963917047, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_75xbbsk068n39acy5pswvk9z2e', 'configuration', 'ann', NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (1, NULL, NULL, 0, NULL, 1798725731088777, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_6357rpv2psd6vytzya74an34sf', 'configuration', 'ann', NULL, NULL);
 
 
 --
 -- Data for Name: gate_event; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (1, 1798695983756082, NULL, 2, 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'disabled', '410 Gone');
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (2, 1798695988722155, NULL, 2, 'dst_41dj8z87c0f7xbq1rzkb5rypgt', 'disabled', '410 Gone');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (1, 1798725736823562, NULL, 2, 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'disabled', '410 Gone');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (2, 1798725738176809, NULL, 2, 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'disabled', '410 Gone');
 
 
 --
 -- Data for Name: generation; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.generation VALUES (7, 1, 0, 3, 1798868774698030, 7880047832668983803, 1, 1798695974698030, '\x2b016457261d091f81f484aef6f805f6');
-INSERT INTO redrive.generation VALUES (13, 1, 0, 3, 1798868779753923, 7880047832668983803, 2, 1798695979753923, '\x8356ffba036518f2c88e1956ea4d794e');
+INSERT INTO redrive.generation VALUES (7, 1, 0, 3, 1798898533922608, 7880047832668983803, 1, 1798725733922608, '\x2b016457261d091f81f484aef6f805f6');
+INSERT INTO redrive.generation VALUES (13, 1, 0, 3, 1798898535258243, 7880047832668983803, 2, 1798725735258243, '\x8356ffba036518f2c88e1956ea4d794e');
 
 
 --
 -- Data for Name: handler; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler VALUES ('charge', 1, 7880047832668983803, 24, 172800000000, 1798695993102625);
-INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1798695993102625);
-INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1798695993102625);
+INSERT INTO redrive.handler VALUES ('charge', 1, 7880047832668983803, 24, 172800000000, 1798725739435362);
+INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1798725739435362);
+INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1798725739435362);
 
 
 --
 -- Data for Name: handler_period; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'cleanup', 1, 1, 0, 1, 49495, '{"36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'cleanup', 1, 1, 0, 1, 49495, '{"36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'charge', 0, 0, 2, 2, 16040, '{"12": 1, "30": 1}', '{"rejected": 2}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'charge', 0, 0, 2, 2, 16040, '{"12": 1, "30": 1}', '{"rejected": 2}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'charge', 2, 4, 0, 4, 16355, '{"19": 1, "20": 1, "22": 1, "25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'charge', 2, 4, 0, 4, 16355, '{"19": 1, "20": 1, "22": 1, "25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'charge', 3, 2, 2, 4, 16937, '{"18": 2, "21": 1, "27": 1}', '{"rejected": 2}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'charge', 3, 2, 2, 4, 16937, '{"18": 2, "21": 1, "27": 1}', '{"rejected": 2}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'charge', 1, 4, 0, 4, 2008, '{"8": 1, "9": 1, "10": 1, "11": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'charge', 1, 4, 0, 4, 2008, '{"8": 1, "9": 1, "10": 1, "11": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'webhook', 2, 2, 0, 2, 120552, '{"36": 1, "39": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'webhook', 2, 2, 0, 2, 120552, '{"36": 1, "39": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'webhook', 3, 3, 0, 3, 97199, '{"30": 1, "34": 1, "36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'webhook', 3, 3, 0, 3, 97199, '{"30": 1, "34": 1, "36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'http/redrive.endpoint.disabled', 0, 2, 0, 2, 35745, '{"30": 1, "31": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'http/redrive.endpoint.disabled', 0, 2, 0, 2, 35745, '{"30": 1, "31": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'http/jobs.mail', 2, 1, 0, 1, 35834, '{"34": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'http/jobs.mail', 2, 1, 0, 1, 35834, '{"34": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'http/jobs.receipt', 3, 1, 0, 1, 23133, '{"32": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'http/jobs.receipt', 3, 1, 0, 1, 23133, '{"32": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798695960000000, 'webhook', 0, 1, 3, 4, 125586, '{"8": 1, "34": 1, "35": 1, "37": 1}', '{"gone": 2, "payload_invalid": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'webhook', 0, 1, 3, 4, 125586, '{"8": 1, "34": 1, "35": 1, "37": 1}', '{"gone": 2, "payload_invalid": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'cleanup', 1, 1, 0, 1, 34358, '{"34": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'cleanup', 1, 1, 0, 1, 34358, '{"34": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'charge', 0, 0, 2, 2, 3770, '{"14": 1, "20": 1}', '{"rejected": 2}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'charge', 0, 0, 2, 2, 3770, '{"14": 1, "20": 1}', '{"rejected": 2}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'charge', 2, 4, 0, 4, 2541, '{"10": 1, "11": 2, "12": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'charge', 2, 4, 0, 4, 2541, '{"10": 1, "11": 2, "12": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'charge', 3, 2, 2, 4, 67634, '{"15": 1, "19": 2, "38": 1}', '{"rejected": 2}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'charge', 3, 2, 2, 4, 67634, '{"15": 1, "19": 2, "38": 1}', '{"rejected": 2}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'charge', 1, 4, 0, 4, 2405, '{"10": 2, "11": 2}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'charge', 1, 4, 0, 4, 2405, '{"10": 2, "11": 2}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'webhook', 2, 2, 0, 2, 34591, '{"27": 1, "32": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'webhook', 2, 2, 0, 2, 34591, '{"27": 1, "32": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'webhook', 3, 3, 0, 3, 33911, '{"25": 2, "31": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'webhook', 3, 3, 0, 3, 33911, '{"25": 2, "31": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'http/redrive.endpoint.disabled', 0, 2, 0, 2, 13348, '{"24": 1, "25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'http/redrive.endpoint.disabled', 0, 2, 0, 2, 13348, '{"24": 1, "25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'http/jobs.mail', 2, 1, 0, 1, 8733, '{"26": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'http/jobs.mail', 2, 1, 0, 1, 8733, '{"26": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'http/jobs.receipt', 3, 1, 0, 1, 6715, '{"25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'http/jobs.receipt', 3, 1, 0, 1, 6715, '{"25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798725720000000, 'webhook', 0, 1, 3, 4, 39055, '{"5": 1, "26": 1, "29": 1, "30": 1}', '{"gone": 2, "payload_invalid": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798725600000000, 'webhook', 0, 1, 3, 4, 39055, '{"5": 1, "26": 1, "29": 1, "30": 1}', '{"gone": 2, "payload_invalid": 1}');
 
 
 --
@@ -7475,41 +7475,41 @@ INSERT INTO redrive.handler_period VALUES (60, 1798693200000000, 'webhook', 0, 1
 -- Data for Name: identity; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.identity VALUES (1, 1798695959133046, NULL, '\xcec8ac3dce1f8d17d363f5d9aa6858e3', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158');
-INSERT INTO redrive.identity VALUES (2, 1798695959167319, NULL, '\xd1bcba4c684b314db2fc174ce77ea0f6', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (3, 1798695962080481, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
-INSERT INTO redrive.identity VALUES (4, 1798695967538204, NULL, '\xfe7cfa379650c398a227f6c31e890d79', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f');
-INSERT INTO redrive.identity VALUES (5, 1798695968048037, NULL, '\x01a2caa25c8a2a0b2480ee756d621966', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (6, 1798695968431625, NULL, '\x01a2caa25e405a6dfd315e19f35d3115', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (7, 1798695971146516, NULL, '\x8a5ae04794509edb6f029d23b7d91731', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (8, 1798695971166989, NULL, '\xe2b79fa21b0943933bc0a54213751a17', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42');
-INSERT INTO redrive.identity VALUES (9, 1798695972404312, NULL, '\x6211b4b3faeb08ce7833aff1e22a64fd', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f');
-INSERT INTO redrive.identity VALUES (10, 1798695973577789, NULL, '\x191bf0cac5b3c06e4c3631d136b86d84', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (11, 1798695974052775, NULL, '\x01a2caa274a24587608e6b48a13eeda1', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
-INSERT INTO redrive.identity VALUES (12, 1798695974052775, NULL, '\x01a2caa274a25ac69184b2540590e4f6', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
-INSERT INTO redrive.identity VALUES (13, 1798695976758835, NULL, '\xf26416df842377862d85a64904d0ae97', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (14, 1798695976793756, NULL, '\x5fb7dd87cc0eac2ba8cc76f86390f617', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42');
-INSERT INTO redrive.identity VALUES (15, 1798695978119866, NULL, '\x142a48570da73bfbc95ce83fb40962aa', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f');
-INSERT INTO redrive.identity VALUES (16, 1798695979027717, NULL, '\x74be87debc301e92919eb318624a31b4', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
-INSERT INTO redrive.identity VALUES (18, 1798695979318760, NULL, '\x674b97c99abefeecdb11dd23974d9b5e', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
-INSERT INTO redrive.identity VALUES (17, 1798695979318760, NULL, '\x695ca5cebd6c65480211a2d9f86bc767', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
-INSERT INTO redrive.identity VALUES (19, 1798695981917188, NULL, '\xbf9a5e1692fd04ebda86a74730d766cb', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
-INSERT INTO redrive.identity VALUES (20, 1798695983062675, NULL, '\xbe297a4839b88a1ac0f9b06b91c6d001', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
-INSERT INTO redrive.identity VALUES (21, 1798695983574016, NULL, '\x37eef827b175ba08582326381624b8fd', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (22, 1798695983913259, NULL, '\x3c367b136f563dfeb1dd3369bac0ed54', '\x91268ed3f2bb597f8fc94ff243d0777a077ffed91d654aef2563291dab8e4f5a');
-INSERT INTO redrive.identity VALUES (23, 1798695985938991, NULL, '\x638569e75b22f1d5a65c4e8ad3e6c418', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
-INSERT INTO redrive.identity VALUES (24, 1798695987614055, NULL, '\x320325b9572b31c9d653d77720ad3990', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
-INSERT INTO redrive.identity VALUES (25, 1798695988553076, NULL, '\xeabccee93bb63f3deb1c44b81dd07efc', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (26, 1798695989000084, NULL, '\xabdb28c05b22fa12422bda025d600ff8', '\x03ca341824545ee75d1fc4659c9b513f66e24d2a60d8c517c08aee9fd50a15e1');
-INSERT INTO redrive.identity VALUES (27, 1798695990843685, NULL, '\xf09bdc0784f8037296b8fc29fe7689af', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (28, 1798695990882645, NULL, '\x6a25b131eaaf78281565683664105a79', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (29, 1798695992901719, NULL, '\x2610fab4d6abceb06d601b7c7da50b5f', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (30, 1798695992926721, NULL, '\xc7df5f41177dc9c25768b29959752657', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
-INSERT INTO redrive.identity VALUES (31, 1798695993633080, NULL, '\xf975c96579106ee8773561e1fc4bb10b', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
-INSERT INTO redrive.identity VALUES (32, 1798695995775975, NULL, '\x33180fabaa9b651e7dc9728fec287dcb', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
-INSERT INTO redrive.identity VALUES (33, 1798695995846028, NULL, '\x9dc3b3486fc1cbd3dddeba9735f84ff9', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a');
-INSERT INTO redrive.identity VALUES (34, 1798695995855658, NULL, '\xbdf2931097168ad2f41621bb6153f517', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633');
-INSERT INTO redrive.identity VALUES (35, 1798695995865659, NULL, '\x0ee53fa3548fa52189cdab8b331c3b18', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a');
+INSERT INTO redrive.identity VALUES (1, 1798725729087751, NULL, '\x96dca4f10fcee8f94055eaad9b13f80a', '\x6bb20e6615c5f024376a9da6cd6b4720caf82ef25fe98d2ccbf6faf624d96158');
+INSERT INTO redrive.identity VALUES (2, 1798725729100372, NULL, '\xd1bcba4c684b314db2fc174ce77ea0f6', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (3, 1798725730191615, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
+INSERT INTO redrive.identity VALUES (4, 1798725732023031, NULL, '\xa27a032e0fd1c0b1c68f7eed3dcba07c', '\xf0542ced0ce1d611f1ce74c128f5dff67daae5944f9d98c64c31e0c68948d42f');
+INSERT INTO redrive.identity VALUES (5, 1798725732123704, NULL, '\x01a2cc6886f98862f09beba761b7e550', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (6, 1798725732237341, NULL, '\x01a2cc68875e8620939626fbd3cd4deb', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (7, 1798725733085023, NULL, '\x8a5ae04794509edb6f029d23b7d91731', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (8, 1798725733090770, NULL, '\xe2b79fa21b0943933bc0a54213751a17', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42');
+INSERT INTO redrive.identity VALUES (9, 1798725733369876, NULL, '\x6211b4b3faeb08ce7833aff1e22a64fd', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f');
+INSERT INTO redrive.identity VALUES (10, 1798725733647435, NULL, '\x191bf0cac5b3c06e4c3631d136b86d84', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (11, 1798725733763918, NULL, '\x01a2cc688d82328687bd958edbe4cd35', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
+INSERT INTO redrive.identity VALUES (12, 1798725733763918, NULL, '\x01a2cc688d82eb04c37b9d133bf1f078', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
+INSERT INTO redrive.identity VALUES (13, 1798725734387584, NULL, '\xf26416df842377862d85a64904d0ae97', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (14, 1798725734394436, NULL, '\x5fb7dd87cc0eac2ba8cc76f86390f617', '\x4e919f56afa3401dd0e7f203ce6aee59de2b7b3febbbbb6b0a3f2f0da0ea4a42');
+INSERT INTO redrive.identity VALUES (15, 1798725734764772, NULL, '\x142a48570da73bfbc95ce83fb40962aa', '\x614b678a1a032f1fcee9ca5d54f6a7f0a7471a30d07308bde0185201ad57fb9f');
+INSERT INTO redrive.identity VALUES (16, 1798725735028564, NULL, '\x74be87debc301e92919eb318624a31b4', '\xebcd6b441b2f1a280bcb00df2e52c5fcbcc5a6435d1844565e50557629e760d5');
+INSERT INTO redrive.identity VALUES (17, 1798725735141718, NULL, '\x3db92975475a407b429b0685f8ac2efe', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
+INSERT INTO redrive.identity VALUES (18, 1798725735141718, NULL, '\xcff66247f592de40e7b9da453f866d4d', '\x58dfaa11448a48258abc35959ad7d086c0dcaea9b74afdc7efe683e8baffb3c0');
+INSERT INTO redrive.identity VALUES (19, 1798725736133538, NULL, '\xc0909bd7dbb69adf51e98eab72780c8c', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
+INSERT INTO redrive.identity VALUES (20, 1798725736515629, NULL, '\x6424d46d0651356edfa786d9f6d84db6', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
+INSERT INTO redrive.identity VALUES (21, 1798725736759548, NULL, '\xcc4480759bfa9790db8ab50b7d70f41e', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (22, 1798725736887236, NULL, '\x826a8efa857f77dcdd7da61f9f7589a6', '\xc864989ae82c053b05e0a6409ccf37d7a1256eb5d7d7fa46e308fbeb3478e58d');
+INSERT INTO redrive.identity VALUES (23, 1798725737461560, NULL, '\x290701a825152b3c2ee1e1cbbf1e5f82', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
+INSERT INTO redrive.identity VALUES (24, 1798725737874348, NULL, '\x1bb999e81ebd41c223649170a2e0ce48', '\x0ae2c10893a09d4c2318248e43c8c0f7373085d62c99d04ae4008713e01397fb');
+INSERT INTO redrive.identity VALUES (25, 1798725738117587, NULL, '\xd3be780bbcd6f56b0b8988e994558654', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (26, 1798725738243832, NULL, '\x839dc05fb80c204ca7b641b5460392ec', '\x1a37b656583c79811c8205b57d971a75960a741d5d920914ada8e668a4f7fb90');
+INSERT INTO redrive.identity VALUES (27, 1798725738899967, NULL, '\x62170b80d3692e2bd8f6b6b742476467', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (28, 1798725738907574, NULL, '\xe93a2b35c55fb1e7c06392eb0e5d23db', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (29, 1798725739375603, NULL, '\xbf662b0deedde69b275b8ab11fe19229', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (30, 1798725739389788, NULL, '\xdcf0de1915603e2888738f176efc22d4', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
+INSERT INTO redrive.identity VALUES (31, 1798725739541142, NULL, '\x724626461771266b1354a4cac035a502', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
+INSERT INTO redrive.identity VALUES (32, 1798725740415195, NULL, '\x73aa91626850c50dc75c211e889d5d03', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
+INSERT INTO redrive.identity VALUES (33, 1798725740429284, NULL, '\x90669251daa9224245566408e75a6b23', '\x30270c632a7d28a6e6579f74a9854339306f97990a920a68758586ed9006727a');
+INSERT INTO redrive.identity VALUES (34, 1798725740432480, NULL, '\x298970c07e39f0c4469764feeaa661d2', '\x724126d95079f761c5d54cc3b2255b52146dfcd7f7f785a02163ce952823a633');
+INSERT INTO redrive.identity VALUES (35, 1798725740435437, NULL, '\x445dde3dfa7cee2c12b4bc041bbedd87', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a');
 
 
 --
@@ -7546,7 +7546,7 @@ INSERT INTO redrive.identity VALUES (35, 1798695995865659, NULL, '\x0ee53fa3548f
 -- Data for Name: ledger; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.ledger VALUES (1, 'development', 1798695958576827, 3149550255667795299);
+INSERT INTO redrive.ledger VALUES (1, 'development', 1798725728852535, 3998574425027349207);
 
 
 --
@@ -7570,44 +7570,44 @@ INSERT INTO redrive.ledger_feature VALUES ('delayed_events', 0, '0.7.0.dev1', 70
 -- Data for Name: maintenance; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.maintenance VALUES ('endpoint held events', 1798695962540947);
-INSERT INTO redrive.maintenance VALUES ('endpoint dead letters', 1798695962545990);
-INSERT INTO redrive.maintenance VALUES ('history of notes', 1798695969575548);
+INSERT INTO redrive.maintenance VALUES ('endpoint held events', 1798725730466267);
+INSERT INTO redrive.maintenance VALUES ('endpoint dead letters', 1798725730468722);
+INSERT INTO redrive.maintenance VALUES ('history of notes', 1798725732594888);
 
 
 --
 -- Data for Name: managed_endpoint; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.managed_endpoint VALUES ('dst_529s6rttnj6srt9mzncc5et0vb', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, NULL, NULL);
-INSERT INTO redrive.managed_endpoint VALUES ('dst_762afnx695k5726re6jrt50zpv', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, 'sign-up', '6875e27ccd34322245554f49a4feda8aa9ec66b79e01a1768834faa70002cd10');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_6qrbthbz8jqeqs0c0rzbk1x66h', '', 0, 0, '8a17cf50abb816a7', 'disabled', NULL, NULL, NULL);
-INSERT INTO redrive.managed_endpoint VALUES ('dst_613kx05ywe1qkfwkyt1feqqyqk', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, 'sign-up', '6875e27ccd34322245554f49a4feda8aa9ec66b79e01a1768834faa70002cd10');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', '', 0, 0, '8a17cf50abb816a7', 'disabled', NULL, NULL, NULL);
+INSERT INTO redrive.managed_endpoint VALUES ('dst_1myer91vvv8dp153wv5rw9xhpm', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, NULL, NULL);
+INSERT INTO redrive.managed_endpoint VALUES ('dst_5p1w1mgrpnq89tg42h6t2amsjq', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, 'sign-up', '322bb8cf13fec46beb6492ece7395dafff802130f6d9f1f663be1697fb18d6e7');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_6wdt36s8ef2mg0vgp07vh1ys2x', '', 0, 0, '8a17cf50abb816a7', 'disabled', NULL, NULL, NULL);
+INSERT INTO redrive.managed_endpoint VALUES ('dst_0d89k2keg55n8rw911w8fa7fxw', '', 0, 0, '8a17cf50abb816a7', 'recovered', NULL, 'sign-up', '322bb8cf13fec46beb6492ece7395dafff802130f6d9f1f663be1697fb18d6e7');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_6vptkxgc9xh1avfr2sgdnnw8wq', '', 0, 0, '8a17cf50abb816a7', 'disabled', NULL, NULL, NULL);
 
 
 --
 -- Data for Name: operator_token; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_6m1pq5nhxt5bq61614svnkx1mq', 'token', '\x268da796225ae3ef788acf3522d7027a119aeeec6b1d72b4c2a6feedfb0e405f', 'inherited', 'admin', NULL, 1798695959196942, 'library', 1806471959196942, NULL, 1798695961004278, 'ann', NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_0s2ncz09bdshwrda524jc0x3kp', 'token', '\x90fa366b8245d2b0727a9274fb2e139132781bc5a99ed76b736ebf2d76e1ec38', 'verbs', 'admin', NULL, 1798695976694483, 'library', 1806471976694483, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_552ntyw1sprzdrs2zd99w3xhan', 'link', '\xf9834dc7d28f5ed969021bec13d7bee973d862ad7e17a9af378e816d1178519b', 'viewer', 'customer', '["acme"]', 1798695984615548, 'viewer', 1798696884615548, NULL, 1798695984640139, 'viewer', NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_6v4m6v7af33t4nbex4n3edwd2x', 'session', '\xccf2fb81067e0b52bb6c274a54e097036ce232a2391f5e1dd3f5445405d53016', 'viewer', 'customer', '["acme"]', 1798695984640139, 'viewer', 1798739184640139, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_2vn7by1fs3c5k6y8n5crfn95hr', 'token', '\xe1ab5e17cafbdf2a10fe4542aec35c4f7cbe6ae0d6cc2c4eaaa09c6eea6ad615', 'endpoints', 'admin', NULL, 1798695985638077, 'library', 1806471985638077, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_79bkdjzerqwqc0en81xty70dyr', 'link', '\xb5f5d18947a76869f6c51988981f375bb2159eced11066b84767f6469529cd90', 'viewer', 'customer', '["initech"]', 1798695990002696, 'viewer', 1798696890002696, NULL, 1798695990030729, 'viewer', NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (7, 'tok_5kaappq2vn5b25e0sask8yj4ee', 'session', '\x303e5ca159f032c636b524b467bf53175c1c818cfd42315eaff9ead075e4e49a', 'viewer', 'customer', '["initech"]', 1798695990030729, 'viewer', 1798739190030729, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (8, 'tok_4hzrkpb207r1kfbz4vwqjgwsq7', 'token', '\x93d703122283d6c81789b3ab5e39766b91bb01fc54ddf38bebb73df178e754d5', 'jobs', 'admin', NULL, 1798695990809909, 'library', 1806471990809909, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (9, 'tok_54tt78cn17mtf3x2n2va3q0nqt', 'link', '\x0b01c4996e7bc6cf1950d5eefea9eb012bbe6cffe1137da3a58656c9f77dfb6f', 'customer', 'customer', '["acme"]', 1798695994563145, 'customer', 1798696894563145, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (10, 'tok_18xg3a26d7fng6544dmfwsfzjt', 'link', '\x8dc0e4ce4fa44ff930194c69a14a4b50136dc274b2406dfb04ae8ff54b5d9ae8', 'auditor', 'customer', '["acme"]', 1798695995870232, 'auditor', 1798782395870232, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_1tkk6ajfz4t7w3h4eypfbs436j', 'token', '\x81472e34943001b6a46047e86761542df500f23f6da56cb07387dd0bc418d99c', 'inherited', 'admin', NULL, 1798725729110475, 'library', 1806501729110475, NULL, 1798725729767413, 'ann', NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_21xv8h0stebm3vf86vq9bphsb2', 'token', '\x420296df61a6033ea866487ad326f027bb9a68bd50f8a499eafbc9b5922eee95', 'verbs', 'admin', NULL, 1798725734373227, 'library', 1806501734373227, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_3fh8x2h1t96fvx32kc6veess2j', 'link', '\x1639e2d9e698cae364e1e6ea726833910086bedeaf9a534e3b757aaf6fc62fbd', 'viewer', 'customer', '["acme"]', 1798725737147859, 'viewer', 1798726637147859, NULL, 1798725737156951, 'viewer', NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_6g8hfj5vkb4c8pabkg4gzem59m', 'session', '\x0fc625fcacbb5c6c2980be564b1efe68c1f4d927f23c5aa28cced60a23489556', 'viewer', 'customer', '["acme"]', 1798725737156951, 'viewer', 1798768937156951, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_6w7nnmbqcty8cqxccydsxeema5', 'token', '\x6fa1bdf530bdb66942b88ccb7749e7fc6ea3f0df3e57b1d029fde10508b30c70', 'endpoints', 'admin', NULL, 1798725737396427, 'library', 1806501737396427, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_0bdasckf1k4jrvx8ewae72j9v3', 'link', '\x694eb386a5e20b64987218d7e84b0200b3f3a1080ac6027a1df1761d335591a2', 'viewer', 'customer', '["initech"]', 1798725738467964, 'viewer', 1798726638467964, NULL, 1798725738472648, 'viewer', NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (7, 'tok_0swq1k0dbs8afbw8m1kq9h1w8d', 'session', '\x9c3f8dbc90f489b15f9c631d2754d091b9a2c2eec02a17c507162605c913d9d8', 'viewer', 'customer', '["initech"]', 1798725738472648, 'viewer', 1798768938472648, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (8, 'tok_41qyr3vxhpkx0g90xdj1k9rdv2', 'token', '\x9217d6b68dd2fecb0ae09b582c754b12c5de482dd00c7101494861affe84b681', 'jobs', 'admin', NULL, 1798725738884240, 'library', 1806501738884240, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (9, 'tok_1pkjywk49z9zsbasspa9vt2xtc', 'link', '\x3ce81222098096cc72c22ab85bab63e78761cddc3b97d70d05af3a9138e2e2a5', 'customer', 'customer', '["acme"]', 1798725740120214, 'customer', 1798726640120214, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (10, 'tok_7bp8y73f5ccp2y9s8dtsxpaja1', 'link', '\x43f63297ed90b7f4ccd71ca9d3ca7a87db9bb25cb4fd08c9fa6d65bba05189da', 'auditor', 'customer', '["acme"]', 1798725740438131, 'auditor', 1798812140438131, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: order_member; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.order_member VALUES (22, 157055321815005637, 22, 0, 'redrive.endpoint.dst_6qrbthbz8jqeqs0c0rzbk1x66h');
-INSERT INTO redrive.order_member VALUES (26, 7054673166409464929, 26, 0, 'redrive.endpoint.dst_41dj8z87c0f7xbq1rzkb5rypgt');
+INSERT INTO redrive.order_member VALUES (22, 3039483864728575893, 22, 0, 'redrive.endpoint.dst_6wdt36s8ef2mg0vgp07vh1ys2x');
+INSERT INTO redrive.order_member VALUES (26, 1428612149742779111, 26, 0, 'redrive.endpoint.dst_6vptkxgc9xh1avfr2sgdnnw8wq');
 
 
 --
@@ -7644,9 +7644,9 @@ INSERT INTO redrive.order_member VALUES (26, 7054673166409464929, 26, 0, 'redriv
 -- Data for Name: pause; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (1, 1, 0, 1798695972347315, 1798703172347315, 1798695973361133, 0, 1798695973361133, 'charge', 'library', 'outage', 'library', 'fixed');
-INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (2, 1, 0, 1798695978054872, 1798703178054872, 1798695978918546, 0, 1798695978918546, 'charge', 'verbs', 'outage', 'verbs', 'fixed');
-INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (3, 1, 0, 1798695990924206, NULL, 1798695992126304, 0, 1798695992126304, 'http/jobs.receipt', 'jobs', 'bad deploy', 'jobs', 'fixed');
+INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (1, 1, 0, 1798725733354183, 1798732933354183, 1798725733598241, 0, 1798725733598241, 'charge', 'library', 'outage', 'library', 'fixed');
+INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (2, 1, 0, 1798725734745565, 1798732934745565, 1798725734978223, 0, 1798725734978223, 'charge', 'verbs', 'outage', 'verbs', 'fixed');
+INSERT INTO redrive.pause OVERRIDING SYSTEM VALUE VALUES (3, 1, 0, 1798725738916772, NULL, 1798725739204058, 0, 1798725739204058, 'http/jobs.receipt', 'jobs', 'bad deploy', 'jobs', 'fixed');
 
 
 --
@@ -7685,20 +7685,20 @@ INSERT INTO redrive.policy VALUES (6933788577945102183, '{"base":5000000,"cap":2
 -- Data for Name: redrive; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (1, 'rdr_6q2bp3zvtnm2038tsa3edms6ep', 'done', 1798695973866708, 1798703173866708, 'library', 'fixed', '{"dead_until": 1798695973643168, "tenant": "acme", "handler": "charge", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-31T05:46:11.654024Z", "newest_at": "2026-12-31T05:46:11.654024Z", "sample": ["dlv_4abbg4f52gkvdpy0mx4evxj5sh"], "digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "evidence": [], "causes": ["permanent"], "destinations": ["handler charge"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": [["", "handler charge", 1798695971654024, {"charge": []}]]}', 'c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798695973893966, 'library', '10/s', 100000000, 1798695974798030000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798695974914139, 0);
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (2, 'rdr_0tv9y0jnv66hfsagfvzkzc6btb', 'done', 1798695979172252, 1798703179172252, 'verbs', 'fixed', '{"dead_until": 1798695979083425, "tenant": "initech", "handler": "charge", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-31T05:46:17.284773Z", "newest_at": "2026-12-31T05:46:17.284773Z", "sample": ["dlv_7jcgbdz113ey32v1d6942d1bmq"], "digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "evidence": [], "causes": ["permanent"], "destinations": ["handler charge"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": [["", "handler charge", 1798695977284773, {"charge": []}]]}', '6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798695979183637, 'verbs', '10/s', 100000000, 1798695979853923000, 3, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798695979933821, 0);
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (3, 'rdr_07hx7c2zbte1cdw1rwkpv7extn', 'done', 1798695982860820, 1798703182860820, 'library', 'restored', '{"tenant": "acme", "destination": "dst_762afnx695k5726re6jrt50zpv", "since": 1798692382804277, "backfill": false, "resend": true}', '{"groups": [{"destination": "dst_762afnx695k5726re6jrt50zpv", "category": "task.done", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-31T05:46:21.917188Z", "newest_at": "2026-12-31T05:46:21.917188Z", "sample": [], "digest": "98120509550e48b0cd696980b826d2a23b975b20a46007eab3ff52a25625b148", "evidence": [], "causes": [], "destinations": ["endpoint-e6jrt50zpv"], "event_types": ["task.done"], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": []}', '98120509550e48b0cd696980b826d2a23b975b20a46007eab3ff52a25625b148', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798695982873224, 'library', '10/s', 100000000, 1798695983162675000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798695983257085, NULL);
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (4, 'rdr_5rsa240bzkbzvz8sqc5s0hepdg', 'done', 1798695987213246, 1798703187213246, 'endpoints', 'restored', '{"tenant": "initech", "destination": "dst_613kx05ywe1qkfwkyt1feqqyqk", "since": 1798692386940798, "backfill": false, "resend": true}', '{"groups": [{"destination": "dst_613kx05ywe1qkfwkyt1feqqyqk", "category": "task.done", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-31T05:46:25.938991Z", "newest_at": "2026-12-31T05:46:25.938991Z", "sample": [], "digest": "a886d1fc861b4e6784ff52233dbc756492148067688b2a340d0fec6ad388964f", "evidence": [], "causes": [], "destinations": ["endpoint-yt1feqqyqk"], "event_types": ["task.done"], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": []}', 'a886d1fc861b4e6784ff52233dbc756492148067688b2a340d0fec6ad388964f', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798695987238708, 'endpoints', '10/s', 100000000, 1798695987714055000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798695987960161, NULL);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (1, 'rdr_1e18xdvxybs4ba2xp06z5hz07r', 'done', 1798725733712481, 1798732933712481, 'library', 'fixed', '{"dead_until": 1798725733661463, "tenant": "acme", "handler": "charge", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-31T14:02:13.209589Z", "newest_at": "2026-12-31T14:02:13.209589Z", "sample": ["dlv_4abbg4f52gkvdpy0mx4evxj5sh"], "digest": "c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8", "evidence": [], "causes": ["permanent"], "destinations": ["handler charge"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": [["", "handler charge", 1798725733209589, {"charge": []}]]}', 'c01837a9f9f7495f9e0925a22adf619054edbe0fe6942453df5db74fb73022b8', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798725733721863, 'library', '10/s', 100000000, 1798725734022608000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798725733997124, 0);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (2, 'rdr_0p5n2bm09xr6ks4mkdqyk0r58g', 'done', 1798725735090846, 1798732935090846, 'verbs', 'fixed', '{"dead_until": 1798725735051871, "tenant": "initech", "handler": "charge", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-31T14:02:14.513937Z", "newest_at": "2026-12-31T14:02:14.513937Z", "sample": ["dlv_7jcgbdz113ey32v1d6942d1bmq"], "digest": "6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4", "evidence": [], "causes": ["permanent"], "destinations": ["handler charge"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": [["", "handler charge", 1798725734513937, {"charge": []}]]}', '6fd7ca9ac3b02bc2ff5d8db782737986895f554025d406226958303e2ebdc1e4', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798725735096600, 'verbs', '10/s', 100000000, 1798725735358243000, 3, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798725735324911, 0);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (3, 'rdr_08q36s54fmvktt74mjec4053x5', 'done', 1798725736431667, 1798732936431667, 'library', 'restored', '{"tenant": "acme", "destination": "dst_5p1w1mgrpnq89tg42h6t2amsjq", "since": 1798722136407466, "backfill": false, "resend": true}', '{"groups": [{"destination": "dst_5p1w1mgrpnq89tg42h6t2amsjq", "category": "task.done", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-31T14:02:16.133538Z", "newest_at": "2026-12-31T14:02:16.133538Z", "sample": [], "digest": "e8a5ac7b5ecf7e36ca419f013674cf12cdcc76e9fedfdcc1a0a25a9395d89cfe", "evidence": [], "causes": [], "destinations": ["endpoint-2h6t2amsjq"], "event_types": ["task.done"], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": []}', 'e8a5ac7b5ecf7e36ca419f013674cf12cdcc76e9fedfdcc1a0a25a9395d89cfe', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798725736437804, 'library', '10/s', 100000000, 1798725736615629000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798725736619498, NULL);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (4, 'rdr_0541vr33hbxt9gvs6t6ksx6dz8', 'done', 1798725737794424, 1798732937794424, 'endpoints', 'restored', '{"tenant": "initech", "destination": "dst_0d89k2keg55n8rw911w8fa7fxw", "since": 1798722137750522, "backfill": false, "resend": true}', '{"groups": [{"destination": "dst_0d89k2keg55n8rw911w8fa7fxw", "category": "task.done", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-31T14:02:17.461560Z", "newest_at": "2026-12-31T14:02:17.461560Z", "sample": [], "digest": "453fb2aad4dea1466791b85d26b641fae166834ac27b89a06564c57992d8b819", "evidence": [], "causes": [], "destinations": ["endpoint-11w8fa7fxw"], "event_types": ["task.done"], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "retryable": 0, "retryable_left_out": 0, "last_replay": 0, "admin_command": null, "order_warnings": [], "chord_members": 0, "selected": 1, "in_doubt": 0, "died": []}', '453fb2aad4dea1466791b85d26b641fae166834ac27b89a06564c57992d8b819', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798725737799499, 'endpoints', '10/s', 100000000, 1798725737974348000, 1, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798725737985376, NULL);
 
 
 --
 -- Data for Name: redrive_item; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.redrive_item VALUES (1, 1, 7, 0, 'delivered', NULL, 1798695974914139, NULL, NULL, NULL);
-INSERT INTO redrive.redrive_item VALUES (2, 3, 13, 0, 'delivered', NULL, 1798695979933821, NULL, NULL, NULL);
-INSERT INTO redrive.redrive_item VALUES (3, 1, 20, 0, 'delivered', NULL, 1798695983257085, 'evt_433cvg93jwygxnza0195bv7zsk', 'dst_762afnx695k5726re6jrt50zpv', 'dlv_5zk9f1d4qx0knxn1n78wrdespb');
-INSERT INTO redrive.redrive_item VALUES (4, 1, 24, 0, 'delivered', NULL, 1798695987960161, 'evt_38c0qbt1chjgy3bhq2y4vh7nz9', 'dst_613kx05ywe1qkfwkyt1feqqyqk', 'dlv_33gnmyeps2y7atcq2ehb9ydh0r');
+INSERT INTO redrive.redrive_item VALUES (1, 1, 7, 0, 'delivered', NULL, 1798725733997124, NULL, NULL, NULL);
+INSERT INTO redrive.redrive_item VALUES (2, 3, 13, 0, 'delivered', NULL, 1798725735324911, NULL, NULL, NULL);
+INSERT INTO redrive.redrive_item VALUES (3, 1, 20, 0, 'delivered', NULL, 1798725736619498, 'evt_433cvg93jwygxnza0195bv7zsk', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'dlv_60j2dxfpxpkbfn3tcends7g34c');
+INSERT INTO redrive.redrive_item VALUES (4, 1, 24, 0, 'delivered', NULL, 1798725737985376, 'evt_38c0qbt1chjgy3bhq2y4vh7nz9', 'dst_0d89k2keg55n8rw911w8fa7fxw', 'dlv_190w0tg98n5cy2xrf1sezhwqw2');
 
 
 --
@@ -7736,101 +7736,101 @@ INSERT INTO redrive.retention VALUES (1, 0, 0, 0, 0, NULL);
 -- Data for Name: schema_migration; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1798695958340814);
-INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1798695958341973);
-INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1798695958346389);
-INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1798695958373315);
-INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1798695958375548);
-INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1798695958376316);
-INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1798695958378405);
-INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1798695958379377);
-INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1798695958392554);
-INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1798695958397649);
-INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1798695958399936);
-INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1798695958403980);
-INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1798695958404332);
-INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1798695958404549);
-INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1798695958405577);
-INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1798695958412185);
-INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1798695958414306);
-INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1798695958416233);
-INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1798695958417559);
-INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1798695958420202);
-INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1798695958424208);
-INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1798695958425780);
-INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1798695958427222);
-INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1798695958428780);
-INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1798695958438910);
-INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1798695958440764);
-INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1798695958444843);
-INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1798695958455411);
-INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1798695958458534);
-INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1798695958471253);
-INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1798695958476883);
-INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1798695958477956);
-INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1798695958479180);
-INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1798695958480266);
-INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1798695958488236);
-INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1798695958488743);
-INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1798695958489077);
-INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1798695958489703);
-INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1798695958489995);
-INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1798695958490838);
-INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1798695958491342);
-INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1798695958491635);
-INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1798695958491915);
-INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1798695958492206);
-INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1798695958493082);
-INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1798695958496620);
-INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1798695958497580);
-INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1798695958499474);
-INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1798695958502403);
-INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1798695958502682);
-INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1798695958504402);
-INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1798695958504807);
-INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1798695958507533);
-INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1798695958508067);
-INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1798695958515307);
-INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1798695958516573);
-INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1798695958517879);
-INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1798695958521439);
-INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1798695958522880);
-INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1798695958523846);
-INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1798695958524582);
-INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1798695958532891);
-INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1798695958534984);
-INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1798695958535882);
-INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1798695958536569);
-INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1798695958538428);
-INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1798695958539134);
-INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1798695958539382);
-INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1798695958540912);
-INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1798695958543323);
-INSERT INTO redrive.schema_migration VALUES (0, '0.8.0.dev1', 'ad21fc50e5b018fe7e0e66c42abcd11b82ce606df7032948218eeef01b2f5b81', false, 1798695958576589);
+INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1798725728776615);
+INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1798725728777202);
+INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1798725728778580);
+INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1798725728786384);
+INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1798725728787185);
+INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1798725728787420);
+INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1798725728787981);
+INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1798725728788409);
+INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1798725728792924);
+INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1798725728794781);
+INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1798725728795573);
+INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1798725728796985);
+INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1798725728797125);
+INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1798725728797195);
+INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1798725728797542);
+INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1798725728799502);
+INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1798725728800176);
+INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1798725728800983);
+INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1798725728801435);
+INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1798725728802246);
+INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1798725728803282);
+INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1798725728803974);
+INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1798725728804424);
+INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1798725728805078);
+INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1798725728807973);
+INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1798725728808558);
+INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1798725728809773);
+INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1798725728813155);
+INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1798725728814522);
+INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1798725728818251);
+INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1798725728819770);
+INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1798725728820126);
+INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1798725728820451);
+INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1798725728820902);
+INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1798725728824178);
+INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1798725728824392);
+INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1798725728824516);
+INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1798725728824908);
+INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1798725728825034);
+INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1798725728825314);
+INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1798725728825459);
+INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1798725728825536);
+INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1798725728825616);
+INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1798725728825692);
+INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1798725728825982);
+INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1798725728827036);
+INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1798725728827344);
+INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1798725728827942);
+INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1798725728828964);
+INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1798725728829057);
+INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1798725728829665);
+INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1798725728829812);
+INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1798725728830557);
+INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1798725728830707);
+INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1798725728833172);
+INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1798725728833873);
+INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1798725728834299);
+INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1798725728835495);
+INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1798725728835935);
+INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1798725728836219);
+INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1798725728836415);
+INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1798725728839069);
+INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1798725728839434);
+INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1798725728839708);
+INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1798725728839901);
+INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1798725728840396);
+INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1798725728840838);
+INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1798725728840954);
+INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1798725728841522);
+INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1798725728842245);
+INSERT INTO redrive.schema_migration VALUES (0, '0.8.0', 'e3fa5ecb2a75f20d58157ceb95ef2ea29e0aed6e39b6cbe98a5f49896b7b1922', false, 1798725728852438);
 
 
 --
 -- Data for Name: stored_secret; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.stored_secret VALUES ('dst_762afnx695k5726re6jrt50zpv', 1, '1ff58d759933.8k7KshpgJ/e+iRIG8i1D8pPPPlScuzaNp4/U0UZI/aQR2JgSrzDj5YAfL/hcNtcTlWemOVK59V5vI85dMye6DFB1eqRjpkP1x6JIym2F');
-INSERT INTO redrive.stored_secret VALUES ('dst_6qrbthbz8jqeqs0c0rzbk1x66h', 1, '1ff58d759933.CCcdydUA3BLJPvpcf04Y3LVK57topmh4jrhcp1BSBEFiB8oQG8GdsuBDptImewKRY6ld11vLdDyPg7i2z0qbiRg82PVxHTkL3Lj53eRV');
-INSERT INTO redrive.stored_secret VALUES ('dst_613kx05ywe1qkfwkyt1feqqyqk', 1, '1ff58d759933.I6g2FXeNQI7DiosU1tUFw+47MCslGZjNhSRfrErzmIomAkiT2QbddEjcuPm4NFWHiw2t6LCAVBfhMbjrD5w8KBPWH3qMQCzo52i/tzyJ');
-INSERT INTO redrive.stored_secret VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 1, '1ff58d759933.zaDzSQMuYQmaWBZvmpJxZ1B7TLI9qkvnqRMqeKwx0+dtI1t5S2d8L6pmcf0gJGdHXroAHij1lGbaF8BrFmyqYo9+g2zaAKhpX059h1Bx');
+INSERT INTO redrive.stored_secret VALUES ('dst_5p1w1mgrpnq89tg42h6t2amsjq', 1, '1ff58d759933.Clc7yMjBAZUcnimAMbSIFQUx4rTlBihsTgvs9SOH43mCRo4SQ1neYRggGmBDSJ39LLLsFgrLyEGXI/1wO014yuzVz6m2PzknC8ApyLIo');
+INSERT INTO redrive.stored_secret VALUES ('dst_6wdt36s8ef2mg0vgp07vh1ys2x', 1, '1ff58d759933.bwqWU2o/6cR9vbHcSsXa8z4FLBf+khKt4blUu6drT/3/3lyVtwJQKBsBtFBkixLg1ritjYn2hcZC3mBHDPSaGMHUTo3CmL37Tk9NDX5K');
+INSERT INTO redrive.stored_secret VALUES ('dst_0d89k2keg55n8rw911w8fa7fxw', 1, '1ff58d759933.JjD4USM1Mr1BTFxHKUQ5kPspjR8jChieuaf7ZWHwbx3meCgfqn1C4Ok7TgNClqHXB8BcvP07CZqyKWu3+5908aDcWEP/DeKLXFuJ0933');
+INSERT INTO redrive.stored_secret VALUES ('dst_6vptkxgc9xh1avfr2sgdnnw8wq', 1, '1ff58d759933.PPt/Etd23BhjjDye2tLhMpo7CQI5w9y76yHjlXdB8sCK1xkIrWSnpn0L4swELZ5/S73Wwy4qJBnSbpFWhJoHcEXZukIlnIwpsaX14mMh');
 
 
 --
 -- Data for Name: subscription; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.subscription VALUES ('dst_529s6rttnj6srt9mzncc5et0vb', 'redrive.removed.dst_529s6rttnj6srt9mzncc5et0vb');
-INSERT INTO redrive.subscription VALUES ('dst_75xbbsk068n39acy5pswvk9z2e', 'jobs.**');
-INSERT INTO redrive.subscription VALUES ('dst_55gryneyqg831bnyan4c830dt0', '**');
-INSERT INTO redrive.subscription VALUES ('dst_24rwht5rz0q4vqchejs5a43bpy', 'task.*');
-INSERT INTO redrive.subscription VALUES ('dst_762afnx695k5726re6jrt50zpv', 'task.*');
-INSERT INTO redrive.subscription VALUES ('dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'order.paid');
-INSERT INTO redrive.subscription VALUES ('dst_613kx05ywe1qkfwkyt1feqqyqk', 'task.*');
-INSERT INTO redrive.subscription VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 'order.paid');
+INSERT INTO redrive.subscription VALUES ('dst_1myer91vvv8dp153wv5rw9xhpm', 'redrive.removed.dst_1myer91vvv8dp153wv5rw9xhpm');
+INSERT INTO redrive.subscription VALUES ('dst_6357rpv2psd6vytzya74an34sf', 'jobs.**');
+INSERT INTO redrive.subscription VALUES ('dst_0bnya3d7xn1g7dmswnevn9nn3p', '**');
+INSERT INTO redrive.subscription VALUES ('dst_13bdgg1qjk7b95rgrgs80hyn8k', 'task.*');
+INSERT INTO redrive.subscription VALUES ('dst_5p1w1mgrpnq89tg42h6t2amsjq', 'task.*');
+INSERT INTO redrive.subscription VALUES ('dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'order.paid');
+INSERT INTO redrive.subscription VALUES ('dst_0d89k2keg55n8rw911w8fa7fxw', 'task.*');
+INSERT INTO redrive.subscription VALUES ('dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'order.paid');
 
 
 --
@@ -7843,21 +7843,21 @@ INSERT INTO redrive.subscription VALUES ('dst_41dj8z87c0f7xbq1rzkb5rypgt', 'orde
 -- Data for Name: tenant_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 1, 'acme', 1, 265145, 265145);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 3, 'hooli', 3, 3795813, 1764248);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 4, 'acme', 2, 889410, 503987);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 6, 'acme', 4, 1673897, 728535);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 7, 'initech', 2, 897912, 510610);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 9, 'initech', 4, 1165707, 480410);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 10, 'acme', 1, 365776, 365776);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 11, 'acme', 1, 72064, 72064);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 12, 'acme', 2, 216465, 153305);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 14, 'initech', 1, 356362, 356362);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 15, 'initech', 1, 131761, 131761);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 16, 'initech', 2, 258969, 132678);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 18, 'globex', 1, 550093, 550093);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 19, 'globex', 1, 1595952, 1595952);
-INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 20, 'globex', 2, 527642, 283229);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 1, 'acme', 1, 161948, 161948);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 3, 'hooli', 3, 1017050, 454930);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 4, 'acme', 2, 221301, 124610);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 6, 'acme', 4, 372460, 179629);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 7, 'initech', 2, 221150, 124527);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 9, 'initech', 4, 350035, 178179);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 10, 'acme', 1, 112166, 112166);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 11, 'acme', 1, 40995, 40995);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 12, 'acme', 2, 85518, 55728);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 14, 'initech', 1, 102485, 102485);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 15, 'initech', 1, 41149, 41149);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 16, 'initech', 2, 81370, 49763);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 18, 'globex', 1, 125332, 125332);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 19, 'globex', 1, 387459, 387459);
+INSERT INTO redrive.tenant_minute VALUES (1798725720000000, 20, 'globex', 2, 141312, 70696);
 
 
 --
@@ -7870,180 +7870,179 @@ INSERT INTO redrive.tenant_minute VALUES (1798695960000000, 20, 'globex', 2, 527
 -- Data for Name: tenant_schedule; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_schedule VALUES ('umbrella', 'hourly', 'webhook', 'every 1h', '{}', 'latest', 86400000000, 'buffer_one', 0, 3594908604982393469, 1798695959183487, 1798696800000000, NULL, NULL, NULL, 1798695961011475, 'ann', 'inherited from environment production', 'stock.count', 'dst_529s6rttnj6srt9mzncc5et0vb', NULL);
+INSERT INTO redrive.tenant_schedule VALUES ('umbrella', 'hourly', 'webhook', 'every 1h', '{}', 'latest', 86400000000, 'buffer_one', 0, 384476110758166295, 1798725729105811, 1798729200000000, NULL, NULL, NULL, 1798725729772542, 'ann', 'inherited from environment production', 'stock.count', 'dst_1myer91vvv8dp153wv5rw9xhpm', NULL);
 
 
 --
 -- Data for Name: transition; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 1, 1798695961039890, 0, 0, 'cancelled', NULL, 'ann', 'inherited from environment production', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 2, 1798695961039890, 0, 0, 'cancelled', NULL, 'ann', 'inherited from environment production', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 9, 1798695973290021, 0, 0, 'cancelled', NULL, 'library', 'withdrawn', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 8, 1798695973492339, 1, 0, 'corrected', 'dlv_0s3frcnhdkr1q4rdhht4vbgvc4', 'library', 'typo', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 15, 1798695978856783, 0, 0, 'cancelled', NULL, 'verbs', 'withdrawn', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (6, 14, 1798695978976060, 1, 0, 'corrected', 'dlv_3mqt3xxf1g3t9937nk31h4mcdm', 'verbs', 'typo', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (7, 20, 1798695983062675, 0, 0, 'resend', 'rdr_07hx7c2zbte1cdw1rwkpv7extn', 'library', 'restored', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (8, 20, 1798695983062675, 0, 0, 'copy_of', 'dlv_5zk9f1d4qx0knxn1n78wrdespb', NULL, NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (9, 19, 1798695983062675, 1, 0, 'resent', 'dlv_5y55x4gedrh8dc1ydgde8wdm01', 'library', 'restored', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (10, 24, 1798695987614055, 0, 0, 'resend', 'rdr_5rsa240bzkbzvz8sqc5s0hepdg', 'endpoints', 'restored', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (11, 24, 1798695987614055, 0, 0, 'copy_of', 'dlv_33gnmyeps2y7atcq2ehb9ydh0r', NULL, NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (12, 23, 1798695987614055, 1, 0, 'resent', 'dlv_1j0cjvjnsb674xcmyqewgatecg', 'endpoints', 'restored', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (13, 31, 1798695993702150, 0, 0, 'cancelled', NULL, 'jobs', 'cancelled by key', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 1, 1798725729782294, 0, 0, 'cancelled', NULL, 'ann', 'inherited from environment production', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 2, 1798725729782294, 0, 0, 'cancelled', NULL, 'ann', 'inherited from environment production', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 9, 1798725733576146, 0, 0, 'cancelled', NULL, 'library', 'withdrawn', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 8, 1798725733625462, 1, 0, 'corrected', 'dlv_0s3frcnhdkr1q4rdhht4vbgvc4', 'library', 'typo', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 15, 1798725734950012, 0, 0, 'cancelled', NULL, 'verbs', 'withdrawn', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (6, 14, 1798725735011380, 1, 0, 'corrected', 'dlv_3mqt3xxf1g3t9937nk31h4mcdm', 'verbs', 'typo', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (7, 20, 1798725736515629, 0, 0, 'resend', 'rdr_08q36s54fmvktt74mjec4053x5', 'library', 'restored', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (8, 20, 1798725736515629, 0, 0, 'copy_of', 'dlv_60j2dxfpxpkbfn3tcends7g34c', NULL, NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (9, 19, 1798725736515629, 1, 0, 'resent', 'dlv_344ka6t1jh6nqdz9w6v7vdgkdp', 'library', 'restored', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (10, 24, 1798725737874348, 0, 0, 'resend', 'rdr_0541vr33hbxt9gvs6t6ksx6dz8', 'endpoints', 'restored', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (11, 24, 1798725737874348, 0, 0, 'copy_of', 'dlv_190w0tg98n5cy2xrf1sezhwqw2', NULL, NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (12, 23, 1798725737874348, 1, 0, 'resent', 'dlv_0vq6cyg7nx87126s4he2he1kj8', 'endpoints', 'restored', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (13, 31, 1798725739558185, 0, 0, 'cancelled', NULL, 'jobs', 'cancelled by key', NULL);
 
 
 --
 -- Data for Name: version_schema; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.version_schema VALUES ('order.paid', 2, '{"required": ["total"]}', 1798695966194873);
+INSERT INTO redrive.version_schema VALUES ('order.paid', 2, '{"required": ["total"]}', 1798725731695700);
 
 
 --
 -- Data for Name: work_counter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 1, 1, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 1, 1, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 1, 314640, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.05', 1, 1, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 1, 49495, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 1, 0, 1798695962498738);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 3, 2, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_24rwht5rz0q4vqchejs5a43bpy', 'delivered ok', 3, 1, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 3, 1, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '5', 3, 1, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 3, 2036872, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '5', 3, 1, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 3, 2, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 3, 5307, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_24rwht5rz0q4vqchejs5a43bpy', '0.05', 3, 1, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_24rwht5rz0q4vqchejs5a43bpy', 'sum', 3, 44624, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'charge', '', '', 3, 0, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_24rwht5rz0q4vqchejs5a43bpy', '', 3, 0, 1798695969775555);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'permanent rejected', 4, 2, 1798695972030760);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 4, 2, 1798695972030760);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 4, 16040, 1798695972030760);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 6, 4, 1798695975158690);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 6, 4, 1798695975158690);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 6, 1690252, 1798695975158690);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 6, 4, 1798695975158690);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 6, 16355, 1798695975158690);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'permanent rejected', 7, 2, 1798695977588000);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 7, 2, 1798695977588000);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 7, 11630, 1798695977588000);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 1, 4, 1798695980181675);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 1, 4, 1798695980181675);
-INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 1, 1167715, 1798695980181675);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 1, 4, 1798695980181675);
-INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 1, 2008, 1798695980181675);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', 'delivered ok', 2, 1, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 2, 1, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 2, 413479, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', '0.05', 2, 1, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', 'sum', 2, 47703, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', '', 2, 0, 1798695982661680);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', 'delivered ok', 3, 1, 1798695983396650);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 3, 1, 1798695983396650);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 3, 1897523, 1798695983396650);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', '0.05', 3, 1, 1798695983396650);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_762afnx695k5726re6jrt50zpv', 'sum', 3, 16587, 1798695983396650);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'permanent gone', 4, 1, 1798695983828196);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', '0.05', 4, 1, 1798695983828196);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', 'sum', 4, 36656, 1798695983828196);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_6qrbthbz8jqeqs0c0rzbk1x66h', '', 4, 0, 1798695983828196);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', 'delivered ok', 4, 1, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', '1', 4, 1, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', 'sum', 4, 82285, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', '0.05', 4, 1, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', 'sum', 4, 19125, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', '', 4, 0, 1798695984158064);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', 'delivered ok', 6, 1, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 6, 1, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 6, 429211, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', '0.1', 6, 1, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', 'sum', 6, 72849, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', '', 6, 0, 1798695986657869);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', 'delivered ok', 7, 1, 1798695988218141);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 7, 1, 1798695988218141);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 7, 167749, 1798695988218141);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', '0.05', 7, 1, 1798695988218141);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_613kx05ywe1qkfwkyt1feqqyqk', 'sum', 7, 35988, 1798695988218141);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', 'permanent gone', 0, 1, 1798695988834104);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', '0.1', 0, 1, 1798695988834104);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', 'sum', 0, 52862, 1798695988834104);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_41dj8z87c0f7xbq1rzkb5rypgt', '', 0, 0, 1798695988834104);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', 'delivered ok', 0, 1, 1798695989305946);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', '1', 0, 1, 1798695989305946);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', 'sum', 0, 149298, 1798695989305946);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', '0.05', 0, 1, 1798695989305946);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_75xbbsk068n39acy5pswvk9z2e', 'sum', 0, 16620, 1798695989305946);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.mail', 'dst_75xbbsk068n39acy5pswvk9z2e', 'delivered ok', 2, 1, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.mail', '', '1', 2, 1, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.mail', '', 'sum', 2, 585927, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.mail', 'dst_75xbbsk068n39acy5pswvk9z2e', '0.05', 2, 1, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.mail', 'dst_75xbbsk068n39acy5pswvk9z2e', 'sum', 2, 35834, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.mail', 'dst_75xbbsk068n39acy5pswvk9z2e', '', 2, 0, 1798695991771805);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.receipt', 'dst_75xbbsk068n39acy5pswvk9z2e', 'delivered ok', 3, 1, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.receipt', '', '5', 3, 1, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.receipt', '', 'sum', 3, 1619085, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.receipt', 'dst_75xbbsk068n39acy5pswvk9z2e', '0.05', 3, 1, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.receipt', 'dst_75xbbsk068n39acy5pswvk9z2e', 'sum', 3, 23133, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.receipt', 'dst_75xbbsk068n39acy5pswvk9z2e', '', 3, 0, 1798695992613871);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_55gryneyqg831bnyan4c830dt0', 'delivered ok', 4, 1, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_55gryneyqg831bnyan4c830dt0', 'permanent payload_invalid', 4, 1, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 4, 1, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 4, 280138, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_55gryneyqg831bnyan4c830dt0', '0.05', 4, 2, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_55gryneyqg831bnyan4c830dt0', 'sum', 4, 36068, 1798695993382913);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_55gryneyqg831bnyan4c830dt0', '', 4, 0, 1798695993382913);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 1, 1, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 1, 1, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 1, 196306, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.05', 1, 1, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 1, 34358, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 1, 0, 1798725730448086);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 3, 2, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_13bdgg1qjk7b95rgrgs80hyn8k', 'delivered ok', 3, 1, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 3, 2, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 3, 565829, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 3, 2, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 3, 3709, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_13bdgg1qjk7b95rgrgs80hyn8k', '0.05', 3, 1, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_13bdgg1qjk7b95rgrgs80hyn8k', 'sum', 3, 19598, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'charge', '', '', 3, 0, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_13bdgg1qjk7b95rgrgs80hyn8k', '', 3, 0, 1798725732714470);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'permanent rejected', 4, 2, 1798725733283650);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 4, 2, 1798725733283650);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 4, 3770, 1798725733283650);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 6, 4, 1798725734067174);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 6, 4, 1798725734067174);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 6, 375001, 1798725734067174);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 6, 4, 1798725734067174);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 6, 2541, 1798725734067174);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'permanent rejected', 7, 2, 1798725734644561);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 7, 1, 1798725734644561);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.1', 7, 1, 1798725734644561);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 7, 63925, 1798725734644561);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'charge', '', 'delivered ok', 1, 4, 1798725735401789);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', '1', 1, 4, 1798725735401789);
+INSERT INTO redrive.work_counter VALUES ('completion', 'charge', '', 'sum', 1, 352440, 1798725735401789);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', '0.05', 1, 4, 1798725735401789);
+INSERT INTO redrive.work_counter VALUES ('duration', 'charge', '', 'sum', 1, 2405, 1798725735401789);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'delivered ok', 2, 1, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 2, 1, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 2, 122579, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', '0.05', 2, 1, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'sum', 2, 10413, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', '', 2, 0, 1798725736343402);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'delivered ok', 3, 1, 1798725736693442);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 3, 2, 1798725736693442);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 3, 522374, 1798725736693442);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', '0.05', 3, 1, 1798725736693442);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_5p1w1mgrpnq89tg42h6t2amsjq', 'sum', 3, 6851, 1798725736693442);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'permanent gone', 4, 1, 1798725736849602);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', '0.05', 4, 1, 1798725736849602);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', 'sum', 4, 13628, 1798725736849602);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_6wdt36s8ef2mg0vgp07vh1ys2x', '', 4, 0, 1798725736849602);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', 'delivered ok', 4, 1, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', '1', 4, 1, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', 'sum', 4, 35942, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', '0.05', 4, 1, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', 'sum', 4, 6152, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', '', 4, 0, 1798725736970036);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', 'delivered ok', 6, 1, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 6, 1, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 6, 126663, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', '0.05', 6, 1, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', 'sum', 6, 24178, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', '', 6, 0, 1798725737690096);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', 'delivered ok', 7, 1, 1798725738058608);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 7, 1, 1798725738058608);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 7, 48611, 1798725738058608);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', '0.05', 7, 1, 1798725738058608);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0d89k2keg55n8rw911w8fa7fxw', 'sum', 7, 7462, 1798725738058608);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'permanent gone', 0, 1, 1798725738209478);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', '0.05', 0, 1, 1798725738209478);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', 'sum', 0, 17351, 1798725738209478);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_6vptkxgc9xh1avfr2sgdnnw8wq', '', 0, 0, 1798725738209478);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', 'delivered ok', 0, 1, 1798725738327176);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', '1', 0, 1, 1798725738327176);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/redrive.endpoint.disabled', '', 'sum', 0, 38803, 1798725738327176);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', '0.05', 0, 1, 1798725738327176);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/redrive.endpoint.disabled', 'dst_6357rpv2psd6vytzya74an34sf', 'sum', 0, 7196, 1798725738327176);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.mail', 'dst_6357rpv2psd6vytzya74an34sf', 'delivered ok', 2, 1, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.mail', '', '1', 2, 1, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.mail', '', 'sum', 2, 134065, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.mail', 'dst_6357rpv2psd6vytzya74an34sf', '0.05', 2, 1, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.mail', 'dst_6357rpv2psd6vytzya74an34sf', 'sum', 2, 8733, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.mail', 'dst_6357rpv2psd6vytzya74an34sf', '', 2, 0, 1798725739118217);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.receipt', 'dst_6357rpv2psd6vytzya74an34sf', 'delivered ok', 3, 1, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.receipt', '', '1', 3, 1, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.receipt', '', 'sum', 3, 394174, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.receipt', 'dst_6357rpv2psd6vytzya74an34sf', '0.05', 3, 1, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.receipt', 'dst_6357rpv2psd6vytzya74an34sf', 'sum', 3, 6715, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.receipt', 'dst_6357rpv2psd6vytzya74an34sf', '', 3, 0, 1798725739326890);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'delivered ok', 4, 1, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'permanent payload_invalid', 4, 1, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 4, 1, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 4, 78457, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', '0.05', 4, 2, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', 'sum', 4, 8076, 1798725739483607);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_0bnya3d7xn1g7dmswnevn9nn3p', '', 4, 0, 1798725739483607);
 
 
 --
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 1887, 1798695962307915, 1798695962596776, 1798695962596776, 'wrk_138d4c702c177923', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 2622, 1798695986203478, 1798695986826729, 1798695986826729, 'wrk_8309d68bb3cd6ada', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 1887, 1798695962904739, 1798695962987024, 1798695962987024, 'wrk_c23bbf585d6a0bfa', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 2062, 1798695969058233, 1798695969914054, 1798695969914054, 'wrk_c5fb8e98935f07e2', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 2622, 1798695987438034, 1798695988362856, 1798695988362856, 'wrk_cc68918b7cb2ccff', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 2106, 1798695971401160, 1798695972213101, 1798695972213101, 'wrk_d8312f7deec7b3a7', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 2106, 1798695972558081, 1798695972986051, 1798695972986051, 'wrk_9f6434db8f88de6f', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 2106, 1798695974229690, 1798695975295265, 1798695975295265, 'wrk_6925c199641e19e1', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 2622, 1798695988649992, 1798695989423151, 1798695989423151, 'wrk_0516e76ec4c2e53d', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 2224, 1798695977010588, 1798695977696829, 1798695977696829, 'wrk_d15897eeb8e181d2', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 2224, 1798695978305580, 1798695978632853, 1798695978632853, 'wrk_1c17e5422b413e07', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 2224, 1798695979457465, 1798695980319744, 1798695980319744, 'wrk_483c663d5de890f1', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 2622, 1798695989608151, 1798695989890679, 1798695989890679, 'wrk_8913577d0f13d54a', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 2390, 1798695982138948, 1798695982747865, 1798695982747865, 'wrk_443aa180adb69a7f', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 2390, 1798695982995561, 1798695983479541, 1798695983479541, 'wrk_a58dd43acabcfd59', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 2390, 1798695983693945, 1798695984237538, 1798695984237538, 'wrk_8b125645a9c68130', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (18, 2811, 1798695991184464, 1798695991946644, 1798695991946644, 'wrk_b3410f8f5edfbf7d', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 2390, 1798695984401581, 1798695984567542, 1798695984567542, 'wrk_7842e81d99b52e2f', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (19, 2811, 1798695992310211, 1798695992727749, 1798695992727749, 'wrk_89752b328649ae43', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (20, 2811, 1798695993102625, 1798695993518197, 1798695993518197, 'wrk_3d886d9ea8cce799', 'shop-host', '0.8.0.dev1', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 9234, 1798725730325676, 1798725730491794, 1798725730491794, 'wrk_dad717159aed2aed', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 9717, 1798725737850408, 1798725738082582, 1798725738082582, 'wrk_70fa90c073740f74', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 9234, 1798725730687340, 1798725730753641, 1798725730753641, 'wrk_c00983361ccf0995', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 9331, 1798725732416429, 1798725732760928, 1798725732760928, 'wrk_ca7b5a21c3256365', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 9717, 1798725738158031, 1798725738349444, 1798725738349444, 'wrk_1b013c6e30bdbd29', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 9373, 1798725733154757, 1798725733313846, 1798725733313846, 'wrk_26a661e734f85a39', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 9373, 1798725733420961, 1798725733511393, 1798725733511393, 'wrk_a49f4e08d8cff891', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 9373, 1798725733814399, 1798725734095401, 1798725734095401, 'wrk_d2c41f1f1a4c0532', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 9717, 1798725738405636, 1798725738445384, 1798725738445384, 'wrk_63e270ba5b89d267', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 9472, 1798725734455561, 1798725734669094, 1798725734669094, 'wrk_a4ae72eb5c158bed', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 9472, 1798725734805632, 1798725734880184, 1798725734880184, 'wrk_f0b8978a3631fba9', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 9472, 1798725735194464, 1798725735430988, 1798725735430988, 'wrk_2640fb9dc305a6fa', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (18, 9857, 1798725738984920, 1798725739157523, 1798725739157523, 'wrk_69d57b6c53b97bf7', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 9576, 1798725736214082, 1798725736382323, 1798725736382323, 'wrk_7b5738007e5771cc', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 9576, 1798725736484798, 1798725736721748, 1798725736721748, 'wrk_2b5a20c3331fb357', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 9576, 1798725736804736, 1798725736999042, 1798725736999042, 'wrk_5a2f46e274d5eb18', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (19, 9857, 1798725739252602, 1798725739350973, 1798725739350973, 'wrk_164c62bd66b3bb48', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 9576, 1798725737075924, 1798725737125270, 1798725737125270, 'wrk_224ff0957f261e75', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 9717, 1798725737542459, 1798725737720300, 1798725737720300, 'wrk_85d5c130141fee3d', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (20, 9857, 1798725739435362, 1798725739508605, 1798725739508605, 'wrk_bf517af205a58fc8', 'shop-host', '0.8.0', '[["charge", 1], ["cleanup", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
 
 
 --
 -- Data for Name: worker_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 1, 2, 1, 0, 1, 49495);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 3, 5, 3, 0, 3, 49931);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 4, 4, 2, 0, 2, 16040);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 6, 9, 5, 0, 4, 16355);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 7, 3, 1, 0, 2, 11630);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 9, 9, 5, 0, 4, 2008);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 10, 2, 1, 0, 1, 47703);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 11, 5, 4, 0, 1, 16587);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 12, 7, 5, 542, 2, 55781);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 14, 2, 1, 0, 1, 72849);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 15, 5, 4, 0, 1, 35988);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 16, 7, 5, 361, 2, 69482);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 18, 3, 2, 439, 1, 35834);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 19, 4, 3, 297, 1, 23133);
-INSERT INTO redrive.worker_minute VALUES (1798695960000000, 20, 4, 2, 0, 2, 36068);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 1, 2, 1, 0, 1, 34358);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 3, 5, 3, 0, 3, 23307);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 4, 4, 2, 0, 2, 3770);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 6, 10, 6, 0, 4, 2541);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 7, 4, 2, 0, 2, 63925);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 9, 9, 5, 0, 4, 2405);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 10, 2, 1, 0, 1, 10413);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 11, 6, 5, 0, 1, 6851);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 12, 8, 6, 273, 2, 19780);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 14, 3, 2, 0, 1, 24178);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 15, 6, 5, 0, 1, 7462);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 16, 8, 6, 149, 2, 24547);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 18, 3, 2, 344, 1, 8733);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 19, 4, 3, 133, 1, 6715);
+INSERT INTO redrive.worker_minute VALUES (1798725720000000, 20, 4, 2, 0, 2, 8076);
 
 
 --
@@ -8068,7 +8067,7 @@ INSERT INTO redrive.worker_minute VALUES (1798695960000000, 20, 4, 2, 0, 2, 3606
 -- Data for Name: redrive_policy; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true}], "tables": [["note", "public.note"]], "current_names": [["note", "public.note"]], "hold_links": []}', '{17450}', '804e1340-bc94-4cfd-b975-803797fe3e84', '18496:1100');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true}], "tables": [["note", "public.note"]], "current_names": [["note", "public.note"]], "hold_links": []}', '{17443}', '52cb9780-1ad2-4f3d-955d-a12cd9740d47', '18489:1081');
 
 
 --
@@ -8081,7 +8080,7 @@ INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": 
 -- Data for Name: redrive_sweep; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-02T00:00Z', 'notes', 'ffbd63db1a2b', 'note id tenant_id created_at -', 1767312000000000, 1751760000000000, 1751760000000000, '7e92961536d8eddf7afec4d16a7c9f47', 1798695962791791, NULL, 0, 0, 1767312000000000, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-02T00:00Z', 'notes', 'ffbd63db1a2b', 'note id tenant_id created_at -', 1767312000000000, 1751760000000000, 1751760000000000, '174e3908caf8c90796bddf10a8359daa', 1798725730600157, NULL, 0, 0, 1767312000000000, NULL, NULL, NULL);
 
 
 SELECT pg_catalog.setval('redrive.batch_batch_seq', 1, false);
