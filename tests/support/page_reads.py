@@ -16,9 +16,10 @@ def measure(counter: str, action: Callable[[], object]) -> int:
 
     def counted_rows(tx: PsycopgTx, statement: str, params: Any = ()) -> Any:
         nonlocal total
-        total -= rows(tx, query)[0][0]
-        result = rows(tx, statement, params)
-        total += rows(tx, query)[0][0]
+        with tx.conn.transaction():  # PostgreSQL can reset the counters between transactions
+            total -= rows(tx, query)[0][0]
+            result = rows(tx, statement, params)
+            total += rows(tx, query)[0][0]
         return result
 
     with pytest.MonkeyPatch.context() as patch:

@@ -103,9 +103,10 @@ def traffic(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Traffic]
         if statement not in ("reserve", "look"):
             return rows(tx, statement, params)
         traffic.statements[statement] += 1
-        traffic.page_reads -= rows(tx, PAGE_READS)[0][0]
-        result = rows(tx, statement, params)
-        traffic.page_reads += rows(tx, PAGE_READS)[0][0]
+        with tx.conn.transaction():  # PostgreSQL can reset the counters between transactions
+            traffic.page_reads -= rows(tx, PAGE_READS)[0][0]
+            result = rows(tx, statement, params)
+            traffic.page_reads += rows(tx, PAGE_READS)[0][0]
         return result
 
     with closing(LedgerHarness(database)) as harness:
