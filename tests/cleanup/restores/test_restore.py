@@ -17,6 +17,7 @@ from redrive.cleanup.policies.options import parse_policies
 from redrive.cleanup.restores.restore import RestoreReport
 from redrive.domain.actor import Actor, Role
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound
+from redrive.testing.clock import Clock
 
 POSTGRES_VALUES = {
     "numeric": ["1.10", "'NaN'", "123456789012345678901234567890.123456789012345678901234567890"],
@@ -326,7 +327,8 @@ def test_worker_with_the_uncorrected_policy_leaves_a_running_sweep_to_other_work
     swept.make()
     add_notes(swept, 1, 2, 3)
     add_notes(swept, 4, 5, tenant="zenith")
-    with swept.app(notes=ARCHIVED) as outdated, swept.app(notes={**ARCHIVED, "keep": "30y"}) as corrected:
+    clock, correction = Clock(), {**ARCHIVED, "keep": "30y"}
+    with swept.app(clock, notes=ARCHIVED) as outdated, swept.app(clock, notes=correction) as corrected:
         sweep = outdated.sweeps.run("notes", AT).id
         run_batch(outdated, sweep, "acme", 2)
         corrected.sweeps.restore(sweep, tenant="acme", reason="wrong period")
@@ -334,6 +336,10 @@ def test_worker_with_the_uncorrected_policy_leaves_a_running_sweep_to_other_work
         outdated.run(burst=True)
         problems = {view.tenant: view.problem for view in corrected.sweeps.tenants(sweep)}
         assert (swept.notes(), problems["zenith"]) == ([1, 2, 3, 4, 5], POLICY_WITHDRAWN)
+
+        clock.advance("5m")
+        corrected.run(burst=True)
+        assert (corrected.sweeps.show(sweep).open, swept.notes()) == (0, [1, 2, 3, 4, 5])
         assert not corrected.dead_letters.list()
 
 
