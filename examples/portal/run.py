@@ -62,11 +62,14 @@ def run(receiver_url: str) -> None:
         while not stopped.wait(ORDER_INTERVAL_S):
             shop.pay(CUSTOMER, 500 + secrets.randbelow(20_000))
 
-    seller = threading.Thread(target=keep_selling)
-    with app, serve(shop.site, 8790) as address:
+    def announce() -> None:
         print(f"Open the portal (the link works once):\n\n  {address}{shop.portal_link(CUSTOMER, 'demo')}\n")
         print(f"The receiver fails at {receiver_url}/broken, and succeeds at any other path.")
         print("Correct the failing endpoint's URL, then recover its missed events. Press Ctrl-C to stop.\n", flush=True)
+
+    seller = threading.Thread(target=keep_selling)
+    with app, serve(shop.site, 8790) as address:
+        app.hooks.on_worker_start(announce)  # only then does Ctrl-C stop the worker gracefully
         seller.start()
         try:
             app.run()

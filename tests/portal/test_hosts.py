@@ -21,18 +21,30 @@ def test_portal_is_served_behind_djangos_login(tmp_path):
     Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project")).test("suites.portal")
 
 
-@pytest.mark.slow
-def test_example_prints_a_working_link_and_cleans_up(tmp_path):
+@pytest.fixture
+def example(tmp_path):
+    """The running portal example, whose temporary files are in ``tmp_path``."""
     command = [sys.executable, str(ROOT / "examples/portal/run.py")]
-    with subprocess.Popen(command, env=environment(TMPDIR=str(tmp_path)), stdout=subprocess.PIPE, text=True) as example:
-        try:
-            link = next(line.strip() for line in example.stdout if "/login?token=" in line)
-            with httpx2.Client(follow_redirects=True, trust_env=False) as browser:
-                assert len(re.findall(r'href="/webhooks/endpoints/dst_', browser.get(link).text)) == 2
-            example.send_signal(signal.SIGINT)
-            assert example.wait(60) == 0
-        finally:
-            example.kill()
+    with subprocess.Popen(command, env=environment(TMPDIR=str(tmp_path)), stdout=subprocess.PIPE, text=True) as process:
+        yield process
+        process.kill()
+
+
+@pytest.mark.slow
+def test_example_prints_a_working_link_and_cleans_up(example, tmp_path):
+    link = next(line.strip() for line in example.stdout if "/login?token=" in line)
+    with httpx2.Client(follow_redirects=True, trust_env=False) as browser:
+        assert len(re.findall(r'href="/webhooks/endpoints/dst_', browser.get(link).text)) == 2
+    example.send_signal(signal.SIGINT)
+    assert example.wait(60) == 0
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.slow
+def test_example_stops_cleanly_as_soon_as_it_prints_the_link(example, tmp_path):
+    assert any("/login?token=" in line for line in example.stdout)
+    example.send_signal(signal.SIGINT)
+    assert example.wait(60) == 0
     assert list(tmp_path.iterdir()) == []
 
 
