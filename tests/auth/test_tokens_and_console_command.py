@@ -42,6 +42,7 @@ def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
         with pytest.raises(urllib.error.HTTPError, match="401") as refused:
             urllib.request.urlopen(link, timeout=10)
         refused.value.close()
+        until(lambda: "running" in ok("worker", "list").out)
     finally:
         process.send_signal(signal.SIGTERM)
     result = wait_for_exit(process)
