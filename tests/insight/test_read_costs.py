@@ -15,6 +15,7 @@ from tests.support.services.proxy import Proxy
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR, SECOND
+from redrive.insight.health.stuck_tenants import STUCK_US, confirm_stuck, find_suspects
 from redrive.insight.metrics import render_metrics
 from redrive.insight.overview import Overview
 from redrive.insight.why import Insight
@@ -74,6 +75,27 @@ def test_rows_read_do_not_grow_with_one_tenants_backlog(database: str, monkeypat
             assert harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now)).due == Count(3)
 
         assert 100 < measure("tuples_returned", poll) < 400
+
+
+def test_search_for_stuck_tenants_skips_the_limits_of_those_with_nothing_overdue(database: str) -> None:
+    tenants = [f"t{number}" for number in range(100)]
+    with opened(f"{database}?notify=off") as harness:
+        queue, ledger = QueueHarness(harness), harness.ledger
+        for tenant in tenants:
+            queue.limit(GateKind.TENANT, tenant, rate="1/h")
+            Pausing(ledger).pause(Gate(GateKind.TENANT, tenant), reason="test")
+        queue.add_each([{"tenant": tenant} for tenant in tenants])
+        suspects = ledger.read_sync(lambda tx: find_suspects(tx, harness.now, None, len(tenants)))
+
+        def search(stuck_count: int) -> None:
+            assert len(ledger.read_sync(lambda tx: confirm_stuck(tx, harness.now, suspects))) == stuck_count
+
+        harness.register("early")
+        early_pages = measure("blocks_fetched", lambda: search(0))
+        harness.pass_time(STUCK_US + SECOND)
+        harness.register("late")
+        overdue_pages = measure("blocks_fetched", lambda: search(len(tenants)))
+        assert early_pages <= overdue_pages - len(tenants), (early_pages, overdue_pages)
 
 
 @pytest.mark.parametrize("restriction", ["tenant rate", "destination rate", "pause"])

@@ -88,9 +88,10 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
     """Return the suspects that fill the workers, or have overdue deliveries which nothing else explains."""
     finder, cap = CauseFinder(tx, now), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
     groups = backlog.due_groups(tx, now, [suspect.tenant for suspect in suspects], cap + 1)
-    finder.load_limits(
-        {Gate(GateKind.TENANT, suspect.tenant) for suspect in suspects}.union(*(group.scopes for group in groups))
-    )
+    # Limits are costly to read, and matter only to overdue deliveries and running attempts.
+    overdue_groups = [group for group in groups if group.at <= now - STUCK_US]
+    busy_scopes = {Gate(GateKind.TENANT, suspect.tenant) for suspect in suspects if suspect.running}
+    finder.load_limits(busy_scopes.union(*(group.scopes for group in overdue_groups)))
     by_tenant = defaultdict(list)
     for group in sorted(groups, key=lambda group: group.at):
         by_tenant[group.tenant].append(group)
