@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Unpack, overload
@@ -49,7 +50,7 @@ class VerbsMixin(ReportsWrongTypes):
         reason: str,
         handler: str | None = None,
         destination: str | None = None,
-        tenant: str | int | None = None,
+        tenant: str | int | None = _OMITTED,
         include_retryable: bool = False,
         allow_in_doubt: bool = False,
         generations: int | None = None,
@@ -67,7 +68,8 @@ class VerbsMixin(ReportsWrongTypes):
             reason: Description of the fix, for the audit log.
             handler: Only the deliveries of this handler or task name.
             destination: Only the deliveries of the destination with this name or ID.
-            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
+            tenant: Only the deliveries of this tenant. Another tenant's ID is not found. With filters, None selects
+                every tenant and issues a ``RuntimeWarning``.
             include_retryable: Include dead jobs that raised an exception that their own policy retries. They are
                 excluded by default, because they may have taken effect.
             allow_in_doubt: Include every dead letter that may have taken effect. Check with the receiver first.
@@ -78,11 +80,15 @@ class VerbsMixin(ReportsWrongTypes):
             **filters: Other filters, such as ``error="KeyError"`` or ``since="2h"``.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither.
+            InvalidInput: There are both IDs and filters, or neither, or ``tenant`` is None beside IDs.
             Conflict: Required evidence of a fix is missing.
             Forbidden: The replay exceeds the limits of the actor's role, or the caller is a job handler.
         """
-        context, listed_ids, tenant = self._select(ids, tenant, actor)
+        if tenant is None and ids is _OMITTED:  # released programs rely on this form
+            advice = "check for a missing value, or omit the argument"
+            warnings.warn(f"recover(tenant=None) selects every tenant: {advice}", RuntimeWarning, stacklevel=3)
+            tenant = _OMITTED
+        context, listed_ids, tenant = self._select(ids, _optional(tenant, "tenant"), actor)
         keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
         options = selection.check_filters("recover", keywords)
         options.update(
