@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import struct
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -89,7 +90,8 @@ def check_lock(path: Path) -> None:
 
 def _write_lock_owner(path: Path) -> int | None:
     """Return the PID holding the write lock, :data:`NOBODY` if it is free, or None if unknown (as outside Linux)."""
-    if not hasattr(fcntl, "F_OFD_GETLK") or struct.calcsize("P") != 8:
+    # macOS also defines the constant, but for another structure.
+    if sys.platform != "linux" or not hasattr(fcntl, "F_OFD_GETLK") or struct.calcsize("P") != 8:
         return None
     for handle in _descriptors(_shm_path(path)):
         lock_query = struct.pack(_FLOCK_FORMAT, fcntl.F_WRLCK, os.SEEK_SET, _WRITE_LOCK_OFFSET, 1, 0)
