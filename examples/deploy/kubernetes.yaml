@@ -11,12 +11,16 @@ spec:
       labels: {app: shop-worker}
     spec:
       terminationGracePeriodSeconds: 30 # longer than the drain
+      volumes:
+        - {name: tmp, emptyDir: {}}
       containers:
         - name: worker
           image: shop
           command: ["redrive", "worker", "--drain", "20s", "--probe", "0.0.0.0:8790"]
           securityContext:
             readOnlyRootFilesystem: true
+          volumeMounts: # large batches use a temporary file
+            - {name: tmp, mountPath: /tmp}
           env:
             - name: REDRIVE_APP
               value: shop:jobs

@@ -7,15 +7,18 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import httpx
 import pytest
+import yaml
 from tests.support.cli_rig import environment, until
+from tests.support.engine_support import make_app, query
 from tests.support.services import python
 from tests.support.services.process import free_port
 
-from redrive import Redrive
+from redrive import JobSpec, Redrive
 
 DEPLOY = Path(__file__).resolve().parents[2] / "examples" / "deploy"
 SHOP = """
@@ -88,3 +91,21 @@ def test_example_stop_timeouts_exceed_the_graceful_shutdown_timeout() -> None:
     for name, pattern in timeout_patterns.items():
         ((allowed,), (drain,)) = re.findall(pattern, text[name]), re.findall(r"drain\W+(\d+)s", text[name])
         assert int(allowed) > int(drain)
+
+
+@pytest.mark.promise("deploy-examples")
+def test_kubernetes_example_has_a_writable_temporary_directory():
+    pod = yaml.safe_load((DEPLOY / "kubernetes.yaml").read_text())["spec"]["template"]["spec"]
+    writable = {volume["name"] for volume in pod["volumes"] if "emptyDir" in volume}
+    (container,) = pod["containers"]
+    assert [mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in writable] == ["/tmp"]
+
+
+@pytest.mark.slow
+def test_large_batch_needs_no_temporary_directory(tmp_path, monkeypatch):
+    with make_app(tmp_path) as app, monkeypatch.context() as container:
+        container.setattr(tempfile, "tempdir", None)
+        container.setattr(tempfile, "_candidate_tempdir_list", lambda: [str(tmp_path / "missing")])
+        app.handler("job")(lambda context, payload: None)
+        app.batch(JobSpec("job", f"{number:0200}") for number in range(10_000))
+        assert query(app, "SELECT count(*) FROM batch_member") == [(10_000,)]

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import io
 import pickle
 import secrets
 import tempfile
@@ -19,7 +20,7 @@ from collections import Counter
 from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import Any, Final, Self
+from typing import IO, Any, Final, Self
 from weakref import WeakKeyDictionary
 
 from redrive import tracing
@@ -79,7 +80,7 @@ class BatchDraft:
         self._ledger = producer.ledger
         self._allow_unknown = allow_unknown
         self._connection = connection
-        self._spool = tempfile.SpooledTemporaryFile(MIB)  # noqa: SIM115 - closed by __exit__
+        self._spool = _open_spool()
         self._chunk_count = 0
         self._first_handler: str | None = None
         self._callbacks: dict[str, EnqueueRequest] = {}
@@ -365,6 +366,14 @@ class BatchDraft:
             for kind in ("tenant", "handler", "destination"):
                 enqueued.update((kind, getattr(item, kind)) for item, _ in created)
         return added_count, newest_seq
+
+
+def _open_spool() -> IO[bytes]:
+    """Return a file that moves to disk when it grows, unless no directory is writable, as in a read-only container."""
+    try:
+        return tempfile.SpooledTemporaryFile(MIB, dir=tempfile.gettempdir())
+    except FileNotFoundError:
+        return io.BytesIO()
 
 
 def _iterate(specs: Iterable[JobSpec]) -> Iterator[JobSpec]:
