@@ -12,7 +12,8 @@ from tests.support.wording import mentions
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
-from redrive.errors import LedgerBusy
+from redrive.domain.ports import RowRejected
+from redrive.errors import LedgerBusy, LedgerCorrupt
 from redrive.worker.closer import OutcomeWriter
 
 
@@ -138,3 +139,38 @@ def test_outcome_writer_retries_with_jittered_backoff(monkeypatch: pytest.Monkey
     asyncio.run(main())
     base_delays = [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0]
     assert waits == pytest.approx([seconds * (0.5 + random) for seconds in base_delays])
+
+
+@pytest.mark.promise("worker-outcomes-kept")
+@pytest.mark.parametrize(
+    ("error", "stored"),
+    [
+        (LedgerCorrupt("a sequence is behind its table"), [1, 2]),
+        (MemoryError(), [1, 2]),
+        (OSError("too many open files"), [1, 2]),
+        (RuntimeError("can't start new thread"), [1, 2]),
+        (RowRejected("violates a constraint"), [2]),
+        (OverflowError("too large for the column"), [2]),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_outcome_is_discarded_only_on_evidence_against_its_row(error, stored):
+    errors, recorded = [error] * 2, []
+
+    class FailingLedger:
+        async def close_attempts(self, worker, closings):
+            if errors:
+                raise errors.pop()
+            recorded.extend(entry.seq for entry in closings)
+            return [CompletionStatus.APPLIED] * len(closings)
+
+    async def main():
+        closer = OutcomeWriter(FailingLedger(), 1, lambda: None)
+        closer.add(closing(1))
+        closer.add(closing(2))
+        running = asyncio.create_task(closer.run())
+        await asyncio.wait_for(closer.wait_until_empty(), 10)
+        running.cancel()
+
+    asyncio.run(main())
+    assert sorted(recorded) == stored

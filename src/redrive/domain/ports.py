@@ -12,6 +12,7 @@ from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, 
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
+from redrive.errors import LedgerCorrupt
 
 ISOLATED_SUFFIX: Final = "_solo"
 """The end of the name under which an isolated process registers as a worker."""
@@ -32,6 +33,10 @@ class Withdrawn(Exception):
 
 class Unregistered(Exception):
     """A failover or a restore has lost the worker's registration, and with it the worker's leases."""
+
+
+class RowRejected(LedgerCorrupt):
+    """A write violates a constraint or refers to a missing record, so retrying that row cannot succeed."""
 
 
 class WorkerId(int):

@@ -13,9 +13,10 @@ from typing import Final
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, LeaseKey, lease_key
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
-from redrive.domain.ports import WorkLedger
-from redrive.errors import LedgerCorrupt, LedgerError
+from redrive.domain.ports import RowRejected, WorkLedger
+from redrive.errors import Conflict, InvalidInput, LedgerCorrupt, LedgerError
 from redrive.process.failpoint import hit
+from redrive.worker.failures import FailureStreak
 
 MAX_BATCH: Final = 1000
 LINGER_S: Final = 0.01
@@ -27,6 +28,8 @@ _SHUTDOWN_RETRY_S: Final = 0.1
 """Maximum retry delay in seconds during shutdown."""
 _MAX_LOG_LINES: Final = 20
 """Maximum number of attempts logged individually per batch."""
+_ROW_ERRORS: Final = (RowRejected, InvalidInput, Conflict, ValueError, TypeError, LookupError, ArithmeticError)
+"""The errors that an outcome's own values or records cause. Only these justify discarding it, which repeats its job."""
 _outcome_kind: Final = attrgetter("outcome.kind")
 _log = logging.getLogger("redrive.worker")
 _attempt_log = logging.getLogger("redrive.worker.attempts")
@@ -73,7 +76,8 @@ class OutcomeWriter:
         self._on_recorded = on_recorded
         self._pending: list[AttemptCompletion] = []
         self._postponed: list[AttemptCompletion] = []
-        """Outcomes postponed because another transaction has locked their deliveries."""
+        """Outcomes postponed because another transaction has locked their deliveries, or after an unexplained error."""
+        self._unexplained_failures = FailureStreak("storing an outcome", random)
         self._wait_s = _RETRY_FIRST_S
         """The next delay before postponed outcomes are retried."""
         self._processed_count = 0
@@ -173,6 +177,7 @@ class OutcomeWriter:
             if not self._pending:
                 self._wake.clear()
                 if not self._postponed:
+                    self._unexplained_failures.record_success()
                     self._all_recorded.set()
 
     async def _next_batch(self) -> list[AttemptCompletion]:
@@ -189,7 +194,7 @@ class OutcomeWriter:
             await asyncio.wait_for(self._shutting_down.wait(), seconds)
 
     def _postpone(self, postponed: list[AttemptCompletion]) -> None:
-        """Retry, with backoff, the outcomes whose rows another transaction has locked. They share one timer."""
+        """Retry, with backoff, the outcomes that could not be recorded yet. They share one timer."""
         if not postponed:
             self._wait_s = _RETRY_FIRST_S
             return
@@ -237,17 +242,23 @@ class OutcomeWriter:
         except Exception as exc:
             if _affects_whole_ledger(exc):
                 raise
-            # One bad row must not prevent the others from being recorded.
-            _log.error("recording a batch of %d outcomes failed; recording them one by one", len(batch), exc_info=exc)
-            postponed = []
-            for completion in batch:
-                try:
-                    postponed += await self._record([completion])
-                except Exception as row_error:
-                    if _affects_whole_ledger(row_error):
-                        raise
-                    _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=row_error)
-            return postponed
+        # One bad row must not prevent the others from being recorded.
+        return [completion for completion in batch if not await self._settle_alone(completion)]
+
+    async def _settle_alone(self, completion: AttemptCompletion) -> bool:
+        """Record one outcome, or discard it on evidence that it can never be stored. Return False to retry later."""
+        try:
+            return not await self._record([completion])
+        except _ROW_ERRORS:
+            _log.exception(
+                "%s: the outcome cannot be stored; its lease will expire and be reaped", _delivery_name(completion)
+            )
+            return True
+        except Exception as exc:
+            if _affects_whole_ledger(exc):
+                raise
+            self._unexplained_failures.record_failure(exc)
+            return False
 
     async def _record(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         results = await self._ledger.close_attempts(self.worker, batch)
@@ -278,5 +289,5 @@ def _summary(outcome_counts: Counter[OutcomeKind]) -> str:
 
 
 def _affects_whole_ledger(exc: Exception) -> bool:
-    """Return whether the error affects the whole ledger (busy, full, read-only) rather than one row."""
+    """Return whether the error affects the whole ledger (unreachable, busy, full or read-only)."""
     return isinstance(exc, LedgerError) and not isinstance(exc, LedgerCorrupt)

@@ -35,6 +35,11 @@ def message(kind: bytes, body: bytes) -> bytes:
     return struct.pack("!cI", kind, len(body) + 4) + body
 
 
+def error_response(severity: str, sqlstate: str) -> bytes:
+    """Return an ErrorResponse with only the fields that every pooler sends."""
+    return message(b"E", f"S{severity}\0C{sqlstate}\0Mno connection is available\0\0".encode())
+
+
 @dataclass(eq=False)
 class Awaited:
     """An answer that the server owes: the completion of an Execute ("E"), or ReadyForQuery ("Z")."""

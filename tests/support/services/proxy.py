@@ -56,7 +56,10 @@ class Counters:
 class Fault:
     """A cut that was asked for. It happens at the ``nth`` to ``nth + times - 1``-th match, over all connections."""
 
-    def __init__(self, when: Literal["before", "after"], predicate: Predicate, nth: int, times: int) -> None:
+    def __init__(
+        self, when: Literal["before", "after"], predicate: Predicate, nth: int, times: int, error: bytes = b""
+    ) -> None:
+        self.error = error
         self.when = when
         self.what = predicate
         self.first = nth
@@ -116,6 +119,14 @@ class Link:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.end()
 
+    def cut(self, error: bytes) -> None:
+        """Reset the connection, or close it after an error message."""
+        if error:
+            self.client.write(error)
+            self.end()
+        else:
+            self.reset()
+
     def end(self) -> None:
         """Close both connections and stop forwarding between them."""
         for writer in (self.client, self.server):
@@ -167,7 +178,7 @@ class Proxy:
         user, at, _ = parts.netloc.rpartition("@")
         return urlunsplit(parts._replace(netloc=f"{user}{at}127.0.0.1:{self.port}"))
 
-    def cut_after(self, predicate: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
+    def cut_after(self, predicate: Predicate, *, nth: int = 1, times: int = 1, error: bytes = b"") -> Fault:
         """Let a statement reach the server, wait for its answer, swallow it and reset the connection.
 
         ``predicate`` is text that the SQL contains (case matters), or a function of the SQL. A statement is one that
@@ -175,12 +186,14 @@ class Proxy:
         has committed by then. A client that only flushes (a pipeline without Sync) is cut when the statement
         itself is answered, and a COPY FROM STDIN when the server asks for the data. Nothing that the client
         sent before it is left unforwarded; replies that were on their way may be lost with it.
-        """
-        return self._run_in_loop(self._add(Fault("after", predicate, nth, times)))
 
-    def cut_before(self, predicate: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
+        With ``error``, the client receives that message and an orderly close, as from a pooler.
+        """
+        return self._run_in_loop(self._add(Fault("after", predicate, nth, times, error)))
+
+    def cut_before(self, predicate: Predicate, *, nth: int = 1, times: int = 1, error: bytes = b"") -> Fault:
         """Reset the connection in place of forwarding a statement: it is certainly not applied."""
-        return self._run_in_loop(self._add(Fault("before", predicate, nth, times)))
+        return self._run_in_loop(self._add(Fault("before", predicate, nth, times, error)))
 
     async def _add(self, fault: Fault) -> Fault:
         self._faults.append(fault)
@@ -347,7 +360,7 @@ class Proxy:
             link.fault = fault
             return False
         self.counters.cut_before += 1
-        link.reset()
+        link.cut(fault.error)
         fault.happened()
         return True
 
@@ -358,9 +371,9 @@ class Proxy:
             self.counters.unanswered += 1
         self.counters.unanswered += link.server_left
         self.counters.cut_after += 1
-        link.reset()
-        if link.fault is not None:
-            link.fault.happened()
+        assert link.fault is not None
+        link.cut(link.fault.error)
+        link.fault.happened()
 
     async def _download(self, link: Link, reader: asyncio.StreamReader) -> None:
         """From the server to the client, until either has gone or the link is cut."""

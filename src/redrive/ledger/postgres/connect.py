@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from weakref import WeakSet
 
+from redrive.domain.ports import RowRejected
 from redrive.errors import (
     ConfigError,
     Conflict,
@@ -48,6 +49,10 @@ _CONNECTION_ERROR_NAMES: Final = frozenset({"OperationalError", "InternalError",
 
 psycopg raises InternalError when one query gets two results: a pooler's final error and the disconnect.
 """
+_LOST_STATES: Final = ("08", "57P", "25P03", "25006")
+"""Prefixes of the SQLSTATEs that call for a new connection at any severity."""
+_SEVERITY_FIELDS: Final = ("severity_nonlocalized", "severity_en", "severity")
+"""The untranslated severity in psycopg and asyncpg, and the translated one, which is all that some poolers send."""
 SCHEMES: Final = ("postgresql://", "postgres://")
 _DRIVER_SUFFIX: Final = re.compile(r"^(\w+)\+\w+(?=://)")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
@@ -338,7 +343,8 @@ def _connect(url: PostgresUrl, *, bare: bool, address: Mapping[str, str] | None 
                     raise _OptionsNotApplied
                 if pid == conn.pgconn.backend_pid:  # a pooler makes up the PID that it reports when connecting
                     conn.prepare_threshold = PREPARE_ON_REQUEST
-        except BaseException:
+        except BaseException as exc:
+            note_broken_connection(exc, conn)
             conn.close()
             raise
     return track(conn)
@@ -378,28 +384,45 @@ def translate_errors(where: str) -> Iterator[None]:
         raise error from exc
 
 
-def get_sqlstate(exc: BaseException) -> str | None:
-    """Return an error's SQLSTATE, '' for a lost connection, or None. Unwrap SQLAlchemy and Django errors."""
+def _unwrap(exc: BaseException) -> Iterator[BaseException]:
+    """Yield an error and the errors that it wraps, as SQLAlchemy and Django wrap a driver's."""
     error: BaseException | None = exc
-    is_connection_error = False
     for _ in range(5):
         if error is None:
-            break
-        state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-        if isinstance(state, str):
-            return state
-        # Keep looking: a wrapper with one of these names may wrap an error that has a SQLSTATE.
-        is_connection_error = is_connection_error or any(
-            kind.__name__ in _CONNECTION_ERROR_NAMES for kind in type(error).__mro__
-        )
+            return
+        yield error
         error = getattr(error, "orig", None) or error.__cause__
-    return "" if is_connection_error else None
+
+
+def get_sqlstate(exc: BaseException) -> str | None:
+    """Return an error's SQLSTATE, '' for a lost connection, or None. Unwrap SQLAlchemy and Django errors."""
+    for error in _unwrap(exc):
+        if isinstance(state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None), str):
+            return state
+    class_names = {kind.__name__ for error in _unwrap(exc) for kind in type(error).__mro__}
+    return "" if class_names & _CONNECTION_ERROR_NAMES else None
 
 
 def is_connection_lost(exc: BaseException) -> bool:
     """Return whether the error means that the connection is no longer usable."""
     state = get_sqlstate(exc)
-    return state is not None and (state == "" or state[:2] == "08" or state[:3] == "57P" or state in ("25P03", "25006"))
+    return state is not None and (state == "" or state.startswith(_LOST_STATES) or _has_ended_session(exc))
+
+
+def _has_ended_session(exc: BaseException) -> bool:
+    """Return whether an error is fatal or closed its connection. Poolers give such errors arbitrary codes."""
+    for error in _unwrap(exc):
+        fields = getattr(error, "diag", error)  # asyncpg has them on the error itself
+        is_fatal = any(getattr(fields, name, None) in ("FATAL", "PANIC") for name in _SEVERITY_FIELDS)
+        if is_fatal or getattr(error, "connection_invalidated", False):
+            return True
+    return False
+
+
+def note_broken_connection(exc: BaseException, conn: psycopg.Connection[Any]) -> None:
+    """Mark a driver's error, as SQLAlchemy marks its own, if its connection has broken."""
+    if conn.broken and isinstance(exc, driver().Error):
+        exc.connection_invalidated = True
 
 
 def was_refused(exc: BaseException) -> bool:
@@ -449,8 +472,8 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
     ("22023", InvalidInput, "rejected an argument", None),
     ("XX", LedgerCorrupt, "reported an internal error", "check the PostgreSQL server log"),
 )
-
-
+_OUTAGE_STATES: Final = ("08", "28", "53300", "57P")
+"""The SQLSTATEs whose own message describes an outage."""
 _CONNECT_ERRORS: Final = (
     (re.compile(r'FATAL: .*(database "[^"]*" does not exist|no such database)'), "3D000"),
     (re.compile(r"FATAL: .*(too many c|connection slots are reserved|no more connections allowed)"), "53300"),
@@ -473,6 +496,11 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
     state = get_sqlstate(exc)
     if state is None:
         return None
+    if state and not state.startswith(_OUTAGE_STATES) and _has_ended_session(exc):
+        return LedgerUnavailable(
+            f"ledger {where} closed the connection: {_message(exc)} ({state})",
+            hint="it is safe to retry; if this continues, check the log of the server and of its connection pooler",
+        )
     if state in ("3F000", "42P01", "42883"):
         return LedgerVersion(
             f"ledger {where} does not exist or has a different schema version: {_message(exc)}",
@@ -516,11 +544,11 @@ def _connect_error_state(message: str) -> str | None:
     return next((state for pattern, state in _CONNECT_ERRORS if pattern.search(message)), None)
 
 
-def constraint_error(exc: BaseException, where: str) -> LedgerCorrupt | None:
-    """Map a violation of the ledger's constraints or triggers to :class:`LedgerCorrupt`. Otherwise return None."""
+def constraint_error(exc: BaseException, where: str) -> RowRejected | None:
+    """Map a violation of the ledger's constraints or triggers to :class:`RowRejected`. Otherwise return None."""
     if (get_sqlstate(exc) or "")[:2] != "23":
         return None
-    return LedgerCorrupt(
+    return RowRejected(
         f"ledger {where} rejected a change that violates an integrity constraint: {_message(exc)}",
         hint="run: redrive ledger verify",
     )

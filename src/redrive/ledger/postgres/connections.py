@@ -17,6 +17,7 @@ from redrive.ledger.postgres.connect import (
     connect,
     constraint_error,
     is_connection_lost,
+    note_broken_connection,
     translate,
     was_refused,
 )
@@ -142,8 +143,8 @@ class Connections:
                     plans.refresh(conn)
                 yield conn
             except BaseException as exc:
-                is_broken = is_connection_lost(exc) or conn.broken
-                if is_broken or not isinstance(exc, Exception) or not _reset_connection(conn):
+                if is_connection_lost(exc) or not isinstance(exc, Exception) or not _reset_connection(conn):
+                    note_broken_connection(exc, conn)
                     conn.close()
                 error = translate(exc, self._url.where) or constraint_error(exc, self._url.where)
                 if error is None:

@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from redrive.domain.event_filter import filter_matches
+from redrive.domain.ports import RowRejected
 from redrive.errors import (
     ConfigError,
     Conflict,
@@ -115,7 +116,7 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound | Confli
     if code == sqlite3.SQLITE_CONSTRAINT and str(exc).startswith(features.WORKER_REFUSED):
         return LedgerVersion(f"{where} requires a newer release: {exc}")
     if code == sqlite3.SQLITE_CONSTRAINT:
-        return LedgerCorrupt(f"{where} rejected a change that violates an integrity constraint: {exc}")
+        return RowRejected(f"{where} rejected a change that violates an integrity constraint: {exc}")
     if code == sqlite3.SQLITE_IOERR:
         return LedgerError(f"{where}: the disk reported an error ({exc.sqlite_errorname})")
     return LedgerError(f"{where}: {exc}")

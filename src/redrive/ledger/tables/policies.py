@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from redrive.domain.policy import Policy
-from redrive.errors import LedgerCorrupt
+from redrive.domain.ports import RowRejected
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -18,12 +18,12 @@ def get_cached(version: int) -> Policy | None:
 
 
 def load_policy(tx: Tx, version: int) -> Policy:
-    """Return the policy with this version. Raises :class:`LedgerCorrupt` if it is missing from the ledger."""
+    """Return the policy with this version. Raises :class:`RowRejected` if it is missing from the ledger."""
     policy = _policy_cache.get(version)
     if policy is None:
         rows = tx.rows(sql("policy_find"), (version,))
         if not rows:
-            raise LedgerCorrupt(f"policy {version} is missing from the ledger")
+            raise RowRejected(f"policy {version} is missing from the ledger")
         policy = Policy.from_spec(rows[0][0])
         if policy.version == version:  # never cache a modified row, which would affect other ledgers
             _policy_cache[version] = policy
