@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
+from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import POLICY, compose, dialect_of, missing_columns, statement
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold, Via, format_terms
@@ -115,13 +116,25 @@ class PolicyRecord:
 
     def has_source(self, holds: Holds | RowHold) -> bool:
         """Return whether a hold source of the recorded policy or nodes has not been retired."""
-        return any(link.holds == format_terms(holds) for link in self.hold_links or ())
+        table, options = split_hold_terms(format_terms(holds))
+        linked = (split_hold_terms(link.holds) for link in self.hold_links or ())
+        # A link follows its policy when the hold table's name gains or loses its schema.
+        return any(
+            other_options == options and (table in (other, split_name(other)[1]) or other == split_name(table)[1])
+            for other, other_options in linked
+        )
 
     def dumps(self) -> str:
         """Return the stored definition."""
         definition = {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}
         definition |= {"current_names": list(self.current_names.items()), "hold_links": self.hold_links}
         return json.dumps(definition, default=_encode)
+
+
+def split_hold_terms(terms: str) -> tuple[str, str]:
+    """Split a formatted hold source into its table, which is empty for a hold on the row, and its other options."""
+    table, _, options = terms.removeprefix("table=").partition(" ")
+    return (table, options) if terms.startswith("table=") else ("", terms)
 
 
 def blank_policy(name: str, table: str = "", database: str | None = None) -> RetentionPolicy:

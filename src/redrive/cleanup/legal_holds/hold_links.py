@@ -13,7 +13,7 @@ from functools import cached_property
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink, TenantPath
 from redrive.cleanup.catalog.links import lineages
 from redrive.cleanup.catalog.ownership import Ownership
-from redrive.cleanup.catalog.policy_records import HoldLink, LinkKind, PolicyRecord
+from redrive.cleanup.catalog.policy_records import HoldLink, LinkKind, PolicyRecord, split_hold_terms
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import (
     HoldDeclaration,
@@ -126,8 +126,27 @@ class LiveLinks:
             # Archived rows outlive a dropped table, and without a foreign key, a renamed table may go unrecognised.
             matters = self._catalog.has_table(link.table) or record.policy.archive_us is not None or link.declared_by
             if matters and not (link.kind == "child" and self.is_withdrawn(link)):
-                links[stored] = link
+                links[stored] = self._with_declared_spelling(link, record)
         return links
+
+    def _with_declared_spelling(self, link: HoldLink, record: PolicyRecord) -> HoldLink:
+        """Return a link that names its hold table as the policies now do, with or without the schema."""
+        table, options = split_hold_terms(link.holds)
+        if link.kind != "source" or not table:
+            return link
+        sources = self._sources_by_hold_table.get((record.tables.get(table) or self._full_name(table), options), ())
+        spellings = [format_terms(source.holds) for source in sources if self._is_name_of(source.table, link.table)]
+        return link._replace(holds=spellings[0]) if spellings and link.holds not in spellings else link
+
+    @cached_property
+    def _sources_by_hold_table(self) -> dict[tuple[str, str], list[HoldDeclaration]]:
+        """The declarations of each hold table, by its qualified name and their other options."""
+        sources: dict[tuple[str, str], list[HoldDeclaration]] = {}
+        for source in self._holds:
+            table, options = split_hold_terms(format_terms(source.holds))
+            if table:
+                sources.setdefault((self._full_name(table), options), []).append(source)
+        return sources
 
     def protecting(self, graph: Graph, broken: Collection[HoldLink]) -> Iterator[HoldLink]:
         """Yield the ``broken`` links that would protect rows which the policy removes or changes."""

@@ -71,7 +71,9 @@ FROM pg_class JOIN pg_namespace AS space ON space.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'f', 'v', 'm') AND nspname NOT IN ('pg_catalog', 'information_schema')
 
 -- name: search_path_schemas (postgres)
--- The default path begins with the role's name, which usually is no schema.
-SELECT name, name <> current_user AND to_regnamespace(quote_ident(name)) IS NULL AS is_missing,
+-- The default path begins with the role's name, which usually is no schema. Nor is a misquoted placeholder for that
+-- name, such as Supabase's "\$user".
+SELECT name, name <> current_user AND name !~ '^[^a-zA-Z0-9]*[$]user[^a-zA-Z0-9]*$'
+        AND to_regnamespace(quote_ident(name)) IS NULL AS is_missing,
     to_regnamespace({own_schema}) IS NOT NULL AS has_installation
 FROM ({search_path}) AS path (name) WHERE name NOT IN ('', 'pg_temp')

@@ -24,8 +24,11 @@ WHERE relname = :table AND NOT granted AND coalesce(
 
 -- name: search_path (postgres)
 -- A fragment: the schemas in the search_path setting. Unlike current_schemas, it includes those without USAGE.
-SELECT replace(btrim(CASE WHEN strpos(entry, '"') > 0 THEN entry ELSE lower(entry) END, ' "'), '$user', current_user)
-FROM unnest(string_to_array(current_setting('search_path'), ',')) AS entry
+-- As in PostgreSQL's SplitIdentifierString, a quoted name may contain commas and doubled quotes, other names fold to
+-- lower case in ASCII, and long names are truncated. Only a whole name can stand for the role.
+SELECT CAST(CASE parsed WHEN '$user' THEN current_user ELSE CAST(parsed AS name) END AS text)
+FROM regexp_matches(current_setting('search_path'), E'"((?:[^"]|"")*)"|([^", \t\n\r\f][^, \t\n\r\f]*)', 'g') AS entry,
+    coalesce(replace(entry[1], '""', '"'), lower(entry[2] COLLATE "C")) AS parsed
 
 -- name: denied_schema (postgres)
 -- A schema without USAGE that hides redrive's tables from the role, or leaves it without any schema.
