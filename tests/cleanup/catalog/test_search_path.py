@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, run_sweep, upkeep
+from tests.cleanup.released_worker import Released
 from tests.support.swept_support import HOLDS, Swept
 
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -83,3 +85,15 @@ def test_archive_of_a_dropped_table_obeys_a_hold_table_that_was_qualified(supaba
             upkeep(app)
             assert app.sweeps.show(sweep).archive.records == records
             supabase.do("DELETE FROM hold")
+
+
+@pytest.mark.parametrize("last_attempt", [("note", "hold"), ("public.note", "public.hold")], ids=["plain", "qualified"])
+def test_policy_that_0_8_0_refused_sweeps_after_the_upgrade(
+    supabase: Swept, tmp_path: Path, last_attempt: tuple[str, str]
+) -> None:
+    released, policy = Released("0.8.0", tmp_path / "release"), named(*last_attempt)
+    if policy != ARCHIVED:
+        released(supabase, "install()", named("public.note", "hold"))
+    released(supabase, "install(); assert fails(lambda: sweep(1))", policy)
+    supabase.sweep(notes=policy)
+    assert supabase.notes() == [1]

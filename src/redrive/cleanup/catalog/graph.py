@@ -17,6 +17,7 @@ from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
+from redrive.cleanup.database.zones import UTC_ONLY, Zones, lacks_zone, reads_local_time
 from redrive.cleanup.policies.policy import (
     REFLECTED,
     Holds,
@@ -27,6 +28,8 @@ from redrive.cleanup.policies.policy import (
     last_name,
 )
 
+HoldTimezones = Mapping[Holds | RowHold, tuple[str | None, ...]]
+"""The ``timezone`` options of each hold source's policies, by its :func:`time_options`, unless all are unset."""
 _KEEPS_CHILDREN: Final = f"{REFLECTED}keeps unexpired children"
 """A term in the description of a sweep whose children a 0.6.0 worker would delete although they must stay.
 
@@ -239,6 +242,9 @@ class Graph:
     """Whether the role can read the swept table's ``ctid``, and no partitions or inheriting tables repeat it."""
     has_small_hold_tables: bool = False
     """Whether reading the swept table's hold tables in full is faster than searching them for each row of a batch."""
+    server_zones: Zones = UTC_ONLY
+    """The zones that are assumed for a policy without a ``timezone``."""
+    hold_timezones: HoldTimezones = field(default_factory=dict)
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
@@ -255,6 +261,30 @@ class Graph:
             if policy.age_is_expression
             else row.c[policy.age]
         )
+
+    def zones(self, *declared: str | None) -> Zones:
+        """Return the zones that a time without one may be in, given the ``timezone`` of each policy that reads it."""
+        return tuple(dict.fromkeys(zone for name in declared for zone in ((name,) if name else self.server_zones)))
+
+    def age_lacks_zone(self, policy: RetentionPolicy, table: str) -> bool:
+        """Return whether a policy's ``age`` is a time without a zone, or may be computed from one."""
+        row = self.table(table)
+        if policy.age_is_expression and reads_local_time(policy.age, row):
+            return True
+        return policy.unit is None and lacks_zone(self.age(policy, table, row))
+
+    def age_zones(self, policy: RetentionPolicy, table: str) -> Zones:
+        """Return the zones in which to read a policy's ``age``. An expression may have converted its times to UTC."""
+        zones = self.zones(policy.timezone, "UTC") if policy.age_is_expression else self.zones(policy.timezone)
+        return zones if zones != UTC_ONLY and self.age_lacks_zone(policy, table) else UTC_ONLY
+
+    def declared_hold_zones(self, holds: Holds | RowHold) -> tuple[str | None, ...]:
+        """Return the ``timezone`` options of the policies that declare a hold source with the same times."""
+        return self.hold_timezones.get(time_options(holds), (None,))
+
+    def hold_zones(self, holds: Holds | RowHold) -> Zones:
+        """Return the zones in which to read the times of a hold source."""
+        return self.zones(*self.declared_hold_zones(holds))
 
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
@@ -464,6 +494,13 @@ class Graph:
                 for reference in node.references
             )
         )
+
+
+def time_options(holds: Holds | RowHold) -> Holds | RowHold:
+    """Reduce a hold source to the options that can read times. Archives vary the others to widen a hold."""
+    return (
+        Holds(last_name(holds.table), released=holds.released, where=holds.where) if isinstance(holds, Holds) else holds
+    )
 
 
 def _hold_term(table: str, holds: Holds | RowHold) -> str:

@@ -14,7 +14,16 @@ from typing import Any, Final, Literal, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
+from redrive.cleanup.catalog.graph import (
+    Graph,
+    HoldTimezones,
+    Node,
+    Owner,
+    OwnerStep,
+    Protection,
+    TableLink,
+    TenantPath,
+)
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import POLICY, compose, dialect_of, missing_columns, statement
@@ -103,6 +112,7 @@ class PolicyRecord:
     """The links through which holds reach its rows, including broken ones. None in a record that 0.7.0 wrote."""
     is_stale: bool = False
     """Whether the stored row must be written again, because its tables were renamed, dropped or restored."""
+    hold_timezones: HoldTimezones = field(default_factory=dict)
 
     @property
     def key(self) -> tuple[str, str]:
@@ -128,6 +138,10 @@ class PolicyRecord:
         """Return the stored definition."""
         definition = {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}
         definition |= {"current_names": list(self.current_names.items()), "hold_links": self.hold_links}
+        if self.policy.timezone or self.hold_timezones:
+            # Earlier releases ignore unknown keys here, but cannot read a class with an unknown field.
+            definition |= {"policy": replace(self.policy, timezone=None), "timezone": self.policy.timezone}
+            definition |= {"hold_timezones": list(self.hold_timezones.items())}
         return json.dumps(definition, default=_encode)
 
 
@@ -158,6 +172,7 @@ def build_record(graph: Graph) -> PolicyRecord:
     recorded_policy = replace(
         blank_policy(policy.name, policy.table),
         children=tuple(replace(child, sources=()) for child in policy.children),
+        timezone=policy.timezone,
         **{name: getattr(policy, name) for name in options},
     )
     nodes = [
@@ -167,7 +182,7 @@ def build_record(graph: Graph) -> PolicyRecord:
     names = {*named_tables(policy), *(node.table for node in nodes), *(guard.table for guard in graph.guards)}
     names |= {link.parent for link in graph.owner_links}
     tables = {name: graph.qualified_names[name] for name in sorted(names) if name in graph.qualified_names}
-    return PolicyRecord(recorded_policy, nodes, tables, current_names=tables)
+    return PolicyRecord(recorded_policy, nodes, tables, current_names=tables, hold_timezones=graph.hold_timezones)
 
 
 def are_holds_recorded(db: Connection) -> bool:
@@ -188,14 +203,15 @@ def read_records(db: Connection, *, all_installations: bool = False) -> list[Pol
     records = []
     for row in db.exec_driver_sql(query, execution_options={"no_parameters": True}) if tables else ():
         definition = json.loads(row.definition, object_hook=_decode)
-        policy, names = definition["policy"], dict(definition["tables"])
+        policy, names = replace(definition["policy"], timezone=definition.get("timezone")), dict(definition["tables"])
         stored_names = dict(definition.get("current_names", names))
         tracked_names = zip(names, row.current_names or (), strict=True)
         current_names = stored_names | {name: current for name, current in tracked_names if current != ""}
         links = definition.get("hold_links")
         links = links and [HoldLink(*map(_frozen, link)) for link in links]
         is_stale = not row.is_original or current_names != stored_names
-        records.append(PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale))
+        zones = {holds: tuple(declared) for holds, declared in definition.get("hold_timezones", ())}
+        records.append(PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale, zones))
     return sorted(records, key=lambda record: record.key)
 
 

@@ -17,6 +17,7 @@ from sqlalchemy.types import NullType, TypeEngine
 
 from redrive._compat import lazy_names
 from redrive.cleanup.catalog.policy_records import PolicyRecord, read_records
+from redrive.cleanup.catalog.server_zones import read_server_zones, resolve_zone
 from redrive.cleanup.database.columns import (
     TEXT,
     Types,
@@ -27,6 +28,7 @@ from redrive.cleanup.database.columns import (
     table_clause,
 )
 from redrive.cleanup.database.tables import dialect_of, statement
+from redrive.cleanup.database.zones import Zones
 from redrive.cleanup.policies.policy import last_name
 from redrive.process.shared_objects import create_dicts
 
@@ -73,6 +75,7 @@ class SchemaCatalog:
         """The type of every expression examined so far, by table and SQL text."""
         self._inspector = sa.inspect(db)
         self._names: dict[str, str] = {}
+        self._known_zones = {"UTC": True}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
         self._child_tables: dict[str, list[str]] = {}
         for child, parent, _ in inheritance:
@@ -95,6 +98,19 @@ class SchemaCatalog:
     def all_policy_records(self) -> dict[str, list[PolicyRecord]]:
         """The records of every installation in a PostgreSQL database, by policy name."""
         return _by_policy(read_records(self.db, all_installations=True))
+
+    # Time zones
+
+    @cached_property
+    def server_zones(self) -> Zones:
+        """The zones that a time without one may be in, unless a policy declares its zone."""
+        return read_server_zones(self.db)
+
+    def has_zone(self, name: str) -> bool:
+        """Return whether the database knows a time zone. Its list may differ from this host's, which SQLite uses."""
+        if name not in self._known_zones:
+            self._known_zones[name] = not self.is_postgres or resolve_zone(self.db, name) is not None
+        return self._known_zones[name]
 
     # Tables
 

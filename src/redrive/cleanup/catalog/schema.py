@@ -21,6 +21,7 @@ from redrive.cleanup.catalog.graph import (
     Retention,
     TableLink,
     TenantPath,
+    time_options,
 )
 from redrive.cleanup.catalog.links import declared_path, set_null_link, tenant_path
 from redrive.cleanup.catalog.ownership import Ownership
@@ -137,6 +138,7 @@ class _Builder:
         self._node_count = 0
         self._resolved: dict[tuple[object, ...], Protection] = {}
         """The results of :meth:`_resolve_hold`, which policies with the same options share."""
+        self._hold_timezones: dict[Holds | RowHold, set[str | None]] = {}
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
@@ -183,6 +185,10 @@ class _Builder:
         return replace(
             graph,
             altered_tables=tuple(self._altered_tables),
+            server_zones=catalog.server_zones,
+            hold_timezones={
+                holds: tuple(sorted(zones, key=str)) for holds, zones in self._hold_timezones.items() if any(zones)
+            },
             has_row_addresses=catalog.has_row_addresses(root.table),
             has_small_hold_tables=bool(hold_tables) and all(map(catalog.is_small, hold_tables)),
         )
@@ -403,6 +409,8 @@ class _Builder:
     def _resolve_hold(self, table: str, declaration: HoldDeclaration) -> Protection:
         """Validate a legal hold source for a table, and resolve the columns and tenant path that match it to rows."""
         catalog, (policy, lineage, _, holds) = self._catalog, declaration
+        validation.check_timezone(catalog, policy)
+        self._hold_timezones.setdefault(time_options(holds), set()).add(policy.timezone)
         options = (table, holds, lineage, policy.table, policy.key, policy.tenant, policy.age, policy.unit)
         if options in self._resolved:
             return self._resolved[options]

@@ -104,8 +104,16 @@ def check_tenant(catalog: SchemaCatalog, table: str, column: str) -> None:
         raise ConfigError(message, param="cleanup", hint="use citext or a deterministic collation")
 
 
+def check_timezone(catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
+    """Check that the database knows the policy's time zone."""
+    if policy.timezone is not None and not catalog.has_zone(policy.timezone):
+        message = f"the database does not know {policy.timezone}, the time zone of policy {policy.name}"
+        raise ConfigError(message, param="timezone", hint="use a name from pg_timezone_names")
+
+
 def check_expiry(catalog: SchemaCatalog, table: str, policy: RetentionPolicy) -> None:
     """Check the options that determine when a row of the table expires."""
+    check_timezone(catalog, policy)
     allowed = AllowedTypes(
         NUMBERS if policy.unit else _TIME_TYPES, "a time column, or an integer column together with unit"
     )

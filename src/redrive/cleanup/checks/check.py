@@ -23,6 +23,7 @@ from redrive.cleanup.checks.hold_check import Problem, SchemaNote, note, try_hol
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import polymorphic_problems
+from redrive.cleanup.checks.time_zones import zone_problems
 from redrive.cleanup.database.columns import (
     expression,
     julian_day,
@@ -108,6 +109,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     for guard in rows.graph.guards:
         if hold_version(db, guard, "") is None:  # SQLite drops a table's triggers when a migration rebuilds it
             yield False, f"{guard.table} has no guard, so receipts lack its hold version", "run: redrive sweep install"
+    yield from zone_problems(rows.graph)
     for check in (
         _longer_period_problems,
         _column_problems,
@@ -268,9 +270,6 @@ def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator
 
 
 def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    age = read_column_types(db, policy.table).get(policy.age)  # None for an expression
-    if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
-        yield note(f"{policy.table}.{policy.age} has no time zone: it is read as UTC")
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
@@ -278,15 +277,11 @@ def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Proble
 
 
 def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Report values in the legal hold table's ``released`` column that cannot be parsed or have no time zone."""
+    """Report values in the legal hold table's ``released`` column that cannot be parsed."""
     holds = policy.holds
-    if holds is None or holds.released is None:
+    if holds is None or holds.released is None or db.dialect.name == "postgresql":
         return
-    name, column_type = f"{holds.table}.{holds.released}", read_column_types(db, holds.table)[holds.released]
-    if db.dialect.name == "postgresql":
-        if isinstance(column_type, sa.DateTime) and not column_type.timezone:
-            yield note(f"{name} has no time zone: it is read as UTC")
-        return
+    name = f"{holds.table}.{holds.released}"
     released = table_clause(holds.table, {holds.released: NullType()}).c[holds.released]
     if db.scalar(sa.select(sa.exists().where(sa.func.typeof(released) == "text", julian_day(released).is_(None)))):
         yield False, f"some holds never end: their {name} cannot be read", "store times in ISO 8601 format"

@@ -75,14 +75,14 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         table, column_type = graph.table(name), graph.types[name][holds.column]
         if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
             continue
-        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit)))):
+        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit, graph.hold_zones(holds))))):
             continue
         column = db.dialect.identifier_preparer.quote(holds.column)
         hint = (
             f"if it records when a hold began, use holds = {{ where = {json.dumps(f'{column} IS NOT NULL')} }}; "
             f'if it records when a hold ends, add where = "true" to the source'
         )
-        if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit)))):
+        if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit, graph.hold_zones(holds))))):
             yield True, f"{name}.{holds.column} holds no row, because all of its times are in the past", hint
         elif isinstance(column_type, sa.DateTime | sa.Date):
             yield False, f"{name}.{holds.column} will hold a row only while its time is in the future", hint

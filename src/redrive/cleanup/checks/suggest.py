@@ -19,6 +19,7 @@ from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns
 from redrive.cleanup.checks.indexes import missing_indexes
 from redrive.cleanup.checks.polymorphic import polymorphic_references
+from redrive.cleanup.checks.time_zones import zone_warnings
 from redrive.cleanup.database.columns import NUMBERS, split_name, table_clause
 from redrive.cleanup.policies.naming import HOLD, matching_names, to_snake_case
 from redrive.cleanup.policies.options import build
@@ -291,7 +292,7 @@ class _Draft:
                     }
 
     def _list_consequences(self, name: str) -> None:
-        """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
+        """Resolve the draft as a sweep would, and list its assumed time zones, cascades and missing indexes."""
         try:
             rows = Rows.reflect(self._catalog.db, build(name, **self._options))
         except (ConfigError, InvalidInput) as exc:
@@ -299,6 +300,9 @@ class _Draft:
                 f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else "")
             )
             return
+        if warnings := [message for _, message, _ in zone_warnings(rows.graph)]:
+            self._add_comment(f"REVIEW: {'. '.join(warnings)}. Declare the zone in which your application writes.")
+            self._lines.append('# timezone = "Area/City"')
         if cascades := dict.fromkeys(node.table for node in rows.graph.nodes[1:]):
             self._add_comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")
         if indexes := dict.fromkeys(missing.fix for missing in missing_indexes(self._catalog, rows)):

@@ -14,6 +14,7 @@ from sqlalchemy import ColumnElement, func
 from redrive.cleanup.database import archive_values
 from redrive.cleanup.database.columns import TEXT, is_typed
 from redrive.cleanup.database.times import parse_instant
+from redrive.cleanup.database.zones import sqlite_local_time
 
 _UUID_DIGITS: Final = 32
 _UUID_NOTATION: Final = re.compile(r"urn:uuid:|[-{} ]")
@@ -53,6 +54,7 @@ def register(connection: sqlite3.Connection) -> None:
     """Define redrive's functions on a SQLite connection. In SQL, they would exceed the parser's nesting limit."""
     connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
     connection.create_function("redrive_instant", 3, parse_instant, deterministic=True)
+    connection.create_function("redrive_local_time", 4, sqlite_local_time, deterministic=True)
     archive_values.register(connection)
 
 

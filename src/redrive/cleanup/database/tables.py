@@ -173,8 +173,8 @@ def compose(name: str, dialect: Dialect = "postgres", /, **parts: str) -> str:
 
 
 @contextmanager
-def _temporary_setting(db: Connection, name: str, value: str) -> Iterator[None]:
-    """Change a PostgreSQL setting within a block. After an error, the rollback restores it."""
+def temporary_setting(db: Connection, name: str, value: str | None) -> Iterator[None]:
+    """Change a PostgreSQL setting within a block. None resets it. After an error, the rollback restores it."""
     previous = db.scalar(sa.select(sa.func.current_setting(name)))
     db.execute(sa.select(sa.func.set_config(name, value, True)))
     yield
@@ -190,7 +190,7 @@ def preserve_locks(db: Connection) -> Iterator[None]:
     if dialect_of(db) == "sqlite":
         yield
         return
-    with _temporary_setting(db, "idle_in_transaction_session_timeout", "0"), db.begin_nested():
+    with temporary_setting(db, "idle_in_transaction_session_timeout", "0"), db.begin_nested():
         yield
 
 

@@ -2,6 +2,7 @@
 
 Instants are microseconds since 1970. ``unit`` is the unit of a numeric timestamp, or None for a time column.
 A date or a number stands for a whole day or unit, and is before an instant only if all of it is.
+``zones`` are the time zones in which a value without one may have been written.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from sqlalchemy import ColumnElement, and_, func, or_
 from sqlalchemy.types import TypeEngine
 
 from redrive.cleanup.database.columns import NUMBERS, TEXT, is_typed, julian_day
+from redrive.cleanup.database.zones import UTC_ONLY, Zones, current_instant, lacks_zone, local_time
 from redrive.cleanup.policies.policy import UNITS
 from redrive.domain.units import DAY, SECOND
 from redrive.process.shared_objects import create_dicts
@@ -29,25 +31,31 @@ _ISO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?P<time>[^.]+)?(?P<fraction>\.\d
 _TIME_NAME: Final = re.compile(r".*(at|on|time|date|ts|stamp|ms|us|unix|epoch)", re.IGNORECASE)
 
 
-def is_before(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
+def is_before(
+    column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int], zones: Zones = UTC_ONLY
+) -> ColumnElement[bool]:
     """Test whether a timestamp is readable and earlier than an instant."""
     if unit is not None or is_typed(column):
-        return column < _to_stored_form(column, unit, instant)
+        return column < _to_stored_form(column, unit, local_time(instant, zones, is_postgres=is_typed(column)))
     # SQLite: text comparisons use the index, and settle times that are days from the instant in any time zone.
     exact = sa.case(
         (column < _date_with_offset(instant, -2), julian_day(column).is_not(None)),
-        else_=_parse_instant_sql(column) < instant,
+        else_=_parse_instant_sql(column) < _in_zone_of(column, instant, zones),
     )
     return and_(column < _date_with_offset(instant, +2), func.typeof(column) == "text", exact)
 
 
-def is_at_or_after(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
+def is_at_or_after(
+    column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int], zones: Zones = UTC_ONLY
+) -> ColumnElement[bool]:
     """Test whether a timestamp is at or after an instant. Only :func:`is_before` rejects unreadable values."""
     if unit is not None or is_typed(column):
-        return column >= _to_stored_form(column, unit, instant)
+        return column >= _to_stored_form(column, unit, local_time(instant, zones, is_postgres=is_typed(column)))
     return and_(
         column >= _date_with_offset(instant, -2),
-        or_(column >= _date_with_offset(instant, +2), _parse_instant_sql(column) >= instant),
+        or_(
+            column >= _date_with_offset(instant, +2), _parse_instant_sql(column) >= _in_zone_of(column, instant, zones)
+        ),
     )
 
 
@@ -62,6 +70,11 @@ def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: Colum
     utc_time = func.timezone(sa.literal_column("'UTC'"), moment)
     # A cast to the column's own precision, such as timestamp(0), would round the instant.
     return utc_time if isinstance(column.type, sa.DateTime) else sa.cast(utc_time, column.type)
+
+
+def _in_zone_of(text: ColumnElement[Any], instant: ColumnElement[int], zones: Zones) -> ColumnElement[int]:
+    """Convert an instant for comparison with SQLite text, which may or may not have an offset."""
+    return local_time(instant, zones, is_postgres=False, compared_with=text)
 
 
 def _date_with_offset(instant: ColumnElement[int], offset: int) -> ColumnElement[str]:
@@ -90,19 +103,25 @@ def parse_instant(text: object, julian_day: float | None, date_length: int) -> i
     return seconds * SECOND + (round(fraction * SECOND) if match["time"] else date_length)
 
 
-def database_now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
-    """Return the database's current time as a value for the column."""
+def database_now(column: ColumnElement[Any], unit: str | None, zone: str | None = None) -> ColumnElement[Any]:
+    """Return the database's current time as a value for the column, in ``zone`` if the column has none."""
+    if unit is None and zone is not None and lacks_zone(column):
+        is_postgres = is_typed(column)
+        now = local_time(current_instant(is_postgres=is_postgres), (zone,), is_postgres=is_postgres, margin_us=0)
+        return _to_stored_form(column, None, now) if is_postgres else func.datetime(now / SECOND, "unixepoch")
     if unit is None:
         return func.now()
     seconds = func.floor(func.date_part("epoch", func.now())) if is_typed(column) else func.strftime("%s", "now")
     return sa.cast(seconds, sa.BigInteger) * (SECOND // UNITS[unit])
 
 
-def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
+def has_passed(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONLY) -> ColumnElement[bool]:
     """Test whether a value is a real time in the past. A date has passed once it is over in every time zone."""
     number_passed = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], database_now(column, unit))
     if not is_typed(column):
         now_us = (func.julianday("now") - _JULIAN_EPOCH) * DAY
+        if zones != UTC_ONLY:
+            now_us = sa.case((column == func.date(column), now_us), else_=_in_zone_of(column, now_us, zones))
         text_passed = and_(
             _parse_instant_sql(column) >= EARLIEST,
             _parse_instant_sql(column, _DATE_OVER_IN_ALL_ZONES // timedelta(microseconds=1)) <= now_us,
@@ -110,6 +129,9 @@ def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
         return sa.case((func.typeof(column) == "text", text_passed), else_=number_passed)
     if isinstance(column.type, sa.DateTime | sa.Date):
         latest = func.now() - _DATE_OVER_IN_ALL_ZONES if isinstance(column.type, sa.Date) else func.now()
+        if isinstance(column.type, sa.DateTime) and lacks_zone(column) and zones != UTC_ONLY:
+            local_now = local_time(current_instant(is_postgres=True), zones, is_postgres=True)
+            latest = sa.select(_to_stored_form(column, None, local_now)).scalar_subquery()  # computed once, not per row
         return and_(is_at_or_after(column, None, EARLIEST), column <= latest)
     return number_passed if isinstance(column.type, NUMBERS) else sa.false()
 

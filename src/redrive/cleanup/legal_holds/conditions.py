@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, func, or_
@@ -31,8 +31,9 @@ from redrive.cleanup.database.columns import (
 )
 from redrive.cleanup.database.identifiers import normalized_id_sql
 from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_before, is_not_true
+from redrive.cleanup.database.zones import with_local_clocks
 from redrive.cleanup.legal_holds import holds
-from redrive.cleanup.policies.policy import Holds, RowHold, Tenants, last_name
+from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, last_name
 from redrive.process.shared_objects import create_dicts
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
@@ -156,14 +157,19 @@ class Conditions:
         It is true if no such policy selects the row, or if the row has not expired under one that does. A row without a
         valid age never expires. A child in its parent's own table needs no other policy to select it.
         """
-        is_selected = or_(*(evaluate_on_row(retention.policy.where, row) for retention in node.retentions))
+        is_selected = or_(*(self._is_selected(retention.policy, row, "AND") for retention in node.retentions))
         tests = [] if node.is_in_parent_table else [is_not_true(is_selected)]
         for retention in node.retentions:
             policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
             cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
-            expired = and_(is_at_or_after(age, policy.unit, EARLIEST), is_before(age, policy.unit, cutoff))
-            tests.append(and_(func.coalesce(evaluate_on_row(policy.where, row), sa.false()), is_not_true(expired)))
+            zones = self._graph.age_zones(policy, node.table)
+            expired = and_(is_at_or_after(age, policy.unit, EARLIEST), is_before(age, policy.unit, cutoff, zones))
+            tests.append(and_(func.coalesce(self._is_selected(policy, row, "OR"), sa.false()), is_not_true(expired)))
         return or_(*tests)
+
+    def _is_selected(self, policy: RetentionPolicy, row: FromClause, joiner: Literal["AND", "OR"]) -> Test:
+        """Test whether a row matches a policy's ``where`` in all (AND) or any (OR) of the zones of its times."""
+        return evaluate_on_row(with_local_clocks(policy.where, row, self._graph.zones(policy.timezone), joiner), row)
 
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
@@ -185,7 +191,9 @@ class Conditions:
         """Yield the tests that a row is not held by its own columns."""
         for protection in node.protections:
             if isinstance(protection.holds, RowHold):
-                yield ~holds.has_hold_flag(protection.holds, row, protection.unit)
+                yield ~holds.has_hold_flag(
+                    protection.holds, row, protection.unit, self._graph.hold_zones(protection.holds)
+                )
 
     # Paths from the root to a node
 

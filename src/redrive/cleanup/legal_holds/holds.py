@@ -14,6 +14,7 @@ from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection
 from redrive.cleanup.database.columns import any_row, are_comparable, evaluate_on_row
 from redrive.cleanup.database.identifiers import may_be_uuid, normalize_id, normalized_id_sql
 from redrive.cleanup.database.times import has_passed, is_false, is_not_true, is_true, is_unset
+from redrive.cleanup.database.zones import UTC_ONLY, Zones, with_local_clocks
 from redrive.cleanup.policies.policy import Holds, RowHold, as_tuple
 
 
@@ -27,7 +28,7 @@ def held(
     """
     holds = protection.holds
     if isinstance(holds, RowHold):
-        return [has_hold_flag(holds, rows, protection.unit)]
+        return [has_hold_flag(holds, rows, protection.unit, graph.hold_zones(holds))]
     active_holds = open_holds(graph, holds, protection.unit)
     tenant_matches = applies_to(holds, active_holds, tenant)
     if holds.object is None:
@@ -57,33 +58,35 @@ def held(
     return tests
 
 
-def has_hold_flag(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
+def has_hold_flag(hold: RowHold, rows: sa.FromClause, unit: str | None, zones: Zones = UTC_ONLY) -> ColumnElement[bool]:
     """Test whether a row is held by its own columns."""
     if hold.column is None:
-        return _not_false(hold.where, rows)
+        return _not_false(hold.where, rows, zones)
     column = rows.c[hold.column]
-    return and_(is_not_true(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where, rows))
+    return and_(
+        is_not_true(or_(is_unset(column), has_passed(column, unit, zones))), _not_false(hold.where, rows, zones)
+    )
 
 
 def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     """Select the holds that are in force."""
-    table = graph.table(holds.table)
-    tests = [_not_false(holds.where, table)]
+    table, zones = graph.table(holds.table), graph.hold_zones(holds)
+    tests = [_not_false(holds.where, table, zones)]
     if holds.released is not None:
         # SQLite stores true as 1, but an integer column with a unit stores times, as it does on PostgreSQL.
         if unit is not None and isinstance(graph.types[holds.table][holds.released], sa.Integer):
-            tests.append(is_not_true(has_passed(table.c[holds.released], unit)))
+            tests.append(is_not_true(has_passed(table.c[holds.released], unit, zones)))
         else:
-            tests.append(is_open(table.c[holds.released], unit))
+            tests.append(is_open(table.c[holds.released], unit, zones))
     if holds.active is not None:
         tests.append(is_not_true(is_false(table.c[holds.active])))
     columns = [table.c[name] for name in dict.fromkeys((*as_tuple(holds.object), *as_tuple(holds.tenant)))]
     return (sa.select(*columns) if columns else sa.select(sa.true())).select_from(table).where(*tests).subquery()
 
 
-def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
+def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONLY) -> ColumnElement[bool]:
     """Test whether a hold is open, given its ``released`` column."""
-    return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit))))
+    return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit, zones))))
 
 
 def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
@@ -152,8 +155,9 @@ def _match_without_index(
     return sa.case((and_(*only_if, is_listed), sa.true()), else_=sa.false())
 
 
-def _not_false(where: str | None, row: sa.FromClause) -> ColumnElement[bool]:
+def _not_false(where: str | None, row: sa.FromClause, zones: Zones) -> ColumnElement[bool]:
     """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
+    where = with_local_clocks(where, row, zones, "OR")
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
 
 

@@ -232,6 +232,8 @@ class RetentionPolicy:
     """The children with ``action = "set_null"``, whose rows stay. They are not listed in ``children``."""
     history_us: int | None = None
     """How long the report and receipts of a finished sweep are kept. None keeps them forever."""
+    timezone: str | None = None
+    """The IANA zone of times that are stored without one. None assumes UTC or the server's, whichever deletes less."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -296,6 +298,8 @@ class RetentionPolicy:
         The retention period is left out because it may be lengthened during a sweep.
         """
         parts = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
+        if self.timezone is not None:
+            parts += ["timezone", self.timezone]
         parts += [f"holds {format_terms(holds)}" for holds in self.all_holds]
         parts += sorted(f"also {source.tenant} {format_terms(source.holds)}" for source in self.others)
         if self.where is not None:
@@ -396,7 +400,7 @@ _UNVERSIONED: Final = frozenset(
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
-    | {"not_owned_by", "delete_unexpired", "set_null"}
+    | {"not_owned_by", "delete_unexpired", "set_null", "timezone"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 

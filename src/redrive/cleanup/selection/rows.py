@@ -34,6 +34,7 @@ from redrive.cleanup.database.columns import (
     table_clause,
     without_length,
 )
+from redrive.cleanup.database.zones import with_local_clocks
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
@@ -87,6 +88,8 @@ class Rows:
         self._table = self.conditions.table
         self._age = graph.age(policy, graph.root.table, self._table)
         """The timestamp that determines when a row expires."""
+        self._age_zones = graph.age_zones(policy, graph.root.table)
+        self._where = with_local_clocks(policy.where, self._table, graph.zones(policy.timezone), "AND")
         self._key = [self._table.c[name] for name in graph.key]
         self._order = [self._age, *self._key]
         """The order in which rows are swept. A row's values for these columns are its position."""
@@ -271,7 +274,7 @@ class Rows:
             return {column: _constant(column, 1)}
         # On SQLite, Prisma stores numbers in DATETIME columns.
         is_numeric = isinstance(column_type, (*NUMBERS, type(self.graph.age_type(self.policy, self.graph.root.table))))
-        return {column: times.database_now(column, self.policy.unit if is_numeric else None)}
+        return {column: times.database_now(column, self.policy.unit if is_numeric else None, self.policy.timezone)}
 
     # Counting
 
@@ -412,7 +415,7 @@ class Rows:
         cutoff = self._cutoff(self.conditions.tenant) if scope.as_of is None else _CUTOFF
         tests = [self._in_tenant, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
         if scope.since_at is not None:
-            tests.append(times.is_at_or_after(self._age, self.policy.unit, _SINCE))
+            tests.append(times.is_at_or_after(self._age, self.policy.unit, _SINCE, self._age_zones))
         if scope.after is not None:
             tests.append(sa.tuple_(*self._order) > self._position_params("after"))
         if scope.upto is not None:
@@ -428,7 +431,9 @@ class Rows:
         has_time = times.is_at_or_after(self._age, self.policy.unit, times.EARLIEST)
         if bounded:  # hide this bound from the index, so that the scan starts at the scope's own lower bound
             has_time = has_time.is_(sa.true())
-        return and_(has_time, times.is_before(self._age, self.policy.unit, cutoff), condition(self.policy.where))
+        return and_(
+            has_time, times.is_before(self._age, self.policy.unit, cutoff, self._age_zones), condition(self._where)
+        )
 
     def _cutoff(self, tenant: ColumnElement[Any]) -> ColumnElement[int]:
         """Build the SQL expression for the time before which ``tenant``'s rows have expired."""

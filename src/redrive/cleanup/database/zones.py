@@ -1,0 +1,127 @@
+"""Compare instants with times that are stored without a zone.
+
+Such a time has passed only if it has in every zone that it may be in. Conversions apply to the instant and never to the
+column, so that indexes and partition pruning still work. They do not use the session's zone, which is always UTC.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime, timedelta
+from typing import Any, Final, Literal
+from zoneinfo import ZoneInfo
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, func
+
+from redrive.cleanup.database.columns import is_typed
+from redrive.domain.units import DAY, HOUR, SECOND
+
+Zones = tuple[str, ...]
+"""The names of the time zones in which a time may have been written."""
+UTC_ONLY: Final[Zones] = ("UTC",)
+CLOCK_CHANGE_US: Final = 2 * HOUR
+"""The longest daylight-saving gap or overlap."""
+_LATEST: Final = 7000 * 365 * DAY
+"""An instant that ``datetime`` can represent in any zone."""
+_OFFSET: Final = re.compile(r":\d\d(\.\d+)?\s*([Zz]|[+-]\d\d:\d\d)\s*$")
+_TIME_CAST: Final = re.compile(r"\b(to_)?(timestamp(tz)?|date)\b", re.IGNORECASE)
+_UNLESS_CONVERTED: Final = r"(?!\"?(?:\s+at)?\s+time\s+zone\b)"
+_CLOCK: Final = re.compile(
+    r"(?P<clock>\b(?:pg_catalog\.)?(?:now|(?:transaction|statement|clock)_timestamp)\s*\(\s*\)"
+    rf"|\b(?:current_timestamp|localtimestamp|current_date)\b(?:\s*\(\s*\d\s*\))?+){_UNLESS_CONVERTED}"
+    r"""|--[^\n]*|/\*.*?\*/|(?:'[^']*')+|"[^"]*["]""",
+    re.IGNORECASE | re.DOTALL,
+)
+"""SQL that reads the current time, or else a comment, string or quoted name."""
+
+
+def lacks_zone(column: ColumnElement[Any]) -> bool:
+    """Return whether a column can store times without a zone, as any SQLite column can."""
+    kind = column.type
+    return not is_typed(column) or isinstance(kind, sa.Date) or (isinstance(kind, sa.DateTime) and not kind.timezone)
+
+
+def reads_local_time(sql: str, row: sa.FromClause) -> bool:
+    """Return whether SQL on a row may read a time without a zone: from a column, parsed text or a subquery."""
+    parsed_types = (sa.String, sa.JSON) if _TIME_CAST.search(sql) else ()
+    columns = (column for column in row.c if lacks_zone(column) or isinstance(column.type, parsed_types))
+    words = ["select", *(re.escape(column.name) for column in columns)]
+    return re.search(rf"\b({'|'.join(words)})\b{_UNLESS_CONVERTED}", sql, re.IGNORECASE) is not None
+
+
+def current_instant(*, is_postgres: bool) -> ColumnElement[int]:
+    """Return the database's current time in Unix microseconds."""
+    if is_postgres:
+        return _microseconds(func.now())
+    return sa.cast(func.strftime("%s", "now"), sa.BigInteger) * SECOND
+
+
+def local_time(
+    instant: ColumnElement[int],
+    zones: Zones,
+    *,
+    is_postgres: bool,
+    margin_us: int = CLOCK_CHANGE_US,
+    compared_with: ColumnElement[Any] | None = None,
+) -> ColumnElement[int]:
+    """Return the earliest time that the clocks of ``zones`` show at an instant, counted as if it were UTC.
+
+    The lowest offset within ``margin_us`` applies, so that skipped and repeated times have their later meaning.
+    If ``compared_with`` is SQLite text with an offset of its own, the instant is unchanged.
+    """
+    if zones == UTC_ONLY:
+        return instant
+    if not is_postgres:
+        return func.redrive_local_time(instant, ",".join(zones), margin_us, compared_with, type_=sa.BigInteger())
+    times = [instant] if "UTC" in zones else []
+    times += [
+        _microseconds(func.timezone(zone, func.to_timestamp((instant + shift) / SECOND))) - shift
+        for zone in zones
+        if zone != "UTC"
+        for shift in sorted({-margin_us, margin_us})
+    ]
+    return func.least(*times, type_=sa.BigInteger())
+
+
+def _microseconds(timestamp: ColumnElement[Any]) -> ColumnElement[int]:
+    return sa.cast(func.date_part("epoch", timestamp) * SECOND, sa.BigInteger)
+
+
+def sqlite_local_time(instant: int, zones: str, margin_us: int, compared_with: object) -> int:
+    """Implement :func:`local_time` for SQLite, which has no time zones."""
+    if isinstance(compared_with, str) and _OFFSET.search(compared_with):
+        return instant
+    offsets = (
+        datetime.fromtimestamp(min(max(instant + shift, DAY), _LATEST) // SECOND, ZoneInfo(zone)).utcoffset()
+        for zone in zones.split(",")
+        for shift in (-margin_us, margin_us)
+    )
+    return instant + min(offset or timedelta() for offset in offsets) // timedelta(microseconds=1)
+
+
+def with_local_clocks(where: str | None, row: sa.FromClause, zones: Zones, joiner: Literal["AND", "OR"]) -> str | None:
+    """Join a condition with a copy for each zone, in which the current time is that zone's local time.
+
+    The original always remains, because the condition may also compare times that have a zone. Choose the ``joiner``
+    that deletes less.
+    """
+    if where is None or zones == UTC_ONLY or not reads_local_time(where, row):
+        return where
+    is_postgres = any(map(is_typed, row.c))
+    copies = [_with_local_clock(where, zone, is_postgres=is_postgres) for zone in zones if zone != "UTC"]
+    return where if where in copies else f" {joiner} ".join(f"({sql}\n)" for sql in (where, *copies))
+
+
+def _with_local_clock(where: str, zone: str, *, is_postgres: bool) -> str:
+    instant = local_time(current_instant(is_postgres=is_postgres), (zone,), is_postgres=is_postgres)
+    seconds = f"{instant.compile(compile_kwargs={'literal_binds': True})} / {SECOND}.0"
+    now = f"(SELECT to_timestamp({seconds}))" if is_postgres else f"datetime({seconds}, 'unixepoch')"
+    other_types = {"current_date": f"date({now})", "localtimestamp": f"CAST({now} AS timestamp)"}
+
+    def replacement(match: re.Match[str]) -> str:
+        name = match[0].lower().partition("(")[0].strip()
+        is_clock = match["clock"] or (name == "'now'" and not is_postgres)
+        return other_types.get(name, now) if is_clock else match[0]
+
+    return _CLOCK.sub(replacement, where)
