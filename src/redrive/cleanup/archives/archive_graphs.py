@@ -136,6 +136,10 @@ def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
     graph, recorded_graph = live.rows.graph, recorded.rows.graph
     types = {**recorded_graph.types, **graph.types}
     graph = replace(graph, types=types, qualified_names={**graph.qualified_names, **recorded_graph.qualified_names})
+    zones = {
+        holds: (*names, *graph.declared_hold_zones(holds)) for holds, names in recorded_graph.hold_timezones.items()
+    }
+    graph = replace(graph, hold_timezones={**graph.hold_timezones, **zones})
     return ArchiveGraph(
         rows=Rows(graph.policy, graph),
         nodes=[[*own, *added] for own, added in zip(live.nodes, recorded.nodes, strict=True)],
@@ -205,6 +209,8 @@ class _DroppedTables:
             types=self._types,
             is_postgres=self._catalog.is_postgres,
             qualified_names=self._names,
+            server_zones=self._catalog.server_zones,
+            hold_timezones=self._record.hold_timezones,
         )
         node_graphs = [replace(graph, root=node) for part_nodes in nodes for node in part_nodes]
         guards = {guard for node_graph in node_graphs for guard in node_graph.guards}

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.deletion.batch import (
     BatchResult,
@@ -136,6 +137,7 @@ class Cleaner:
         self._narrowed_versions: dict[str, tuple[str, str]] = {}
         """By policy name, the (sweep, policy version) last checked for a lengthened retention period."""
         self._next_health_check_at: dict[str, float] = {}
+        self._warned_policies: set[str] = set()
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
         """Process one partition to completion. Blocks."""
@@ -283,6 +285,9 @@ class Cleaner:
     ) -> BatchResult:
         """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
         rows, delivery, clock = target.rows(policy), context.delivery_id, self._ledger().estimate
+        if policy.name not in self._warned_policies:  # another process may have started the sweep
+            self._warned_policies.add(policy.name)
+            log_zone_warnings(rows.graph)
         is_withdrawn = self._ledger().peek_sync(lambda tx: describe_withdrawal(tx, policy)) is not None
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):
             usual_size = self._batch_size(policy)

@@ -40,6 +40,7 @@ from redrive.domain.policy import JOBS
 from redrive.domain.units import DAY
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
+from redrive.ledger.tables.schedule_timing import time_zone
 
 _MAX_TIMEOUT_MS: Final = 600_000
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
@@ -226,6 +227,13 @@ def _read_age(raw: object, option: str) -> str:
     raise InvalidInput(f"{option} is not a valid name or an SQL expression with parentheses", param=option, hint=hint)
 
 
+def _read_timezone(raw: object, option: str) -> str:
+    if not isinstance(raw, str) or raw == "localtime":  # a valid name, but for another zone on each host
+        raise InvalidInput(f"{option} must name a time zone", param=option, hint='for example, "Europe/Berlin"')
+    time_zone(raw)
+    return raw
+
+
 def _read_share(raw: object, option: str) -> float:
     if isinstance(raw, str) and (percent := _PERCENT_PATTERN.fullmatch(raw)):
         raw = float(percent[1]) / 100
@@ -359,6 +367,11 @@ OPTIONS: Final = options_of(
     ),
     key=Option(_read_columns, "A unique key: one column or a list."),
     unit=Option(one_of(UNITS), "``s``, ``ms`` or ``us``, if timestamps are numbers counted from 1970."),
+    timezone=Option(
+        _read_timezone,
+        'The zone of [times that are stored without one](sweeps.md#time-zones), such as ``"Europe/Berlin"``.',
+        default_text="UTC or the server's zone, whichever deletes less",
+    ),
     expires=Option(
         _read_age,
         "An expiry column or SQL expression, in place of ``age``. ``keep`` is then an optional grace period.",

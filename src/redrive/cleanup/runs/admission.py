@@ -18,6 +18,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.runs.confirmation import supersede_earlier
@@ -109,6 +110,7 @@ def admit_sweep(
     sweep is only recorded, and waits for confirmation.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
+    log_zone_warnings(rows.graph)
     queued_count, pending, tenant_limit = 0, list[SweepPartition](), FIRST_CHUNK_SIZE
     with target.write_transaction(
         lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
