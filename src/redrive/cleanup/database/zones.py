@@ -115,8 +115,12 @@ def with_local_clocks(where: str | None, row: sa.FromClause, zones: Zones, joine
 
 def _with_local_clock(where: str, zone: str, *, is_postgres: bool) -> str:
     instant = local_time(current_instant(is_postgres=is_postgres), (zone,), is_postgres=is_postgres)
-    seconds = f"{instant.compile(compile_kwargs={'literal_binds': True})} / {SECOND}.0"
-    now = f"(SELECT to_timestamp({seconds}))" if is_postgres else f"datetime({seconds}, 'unixepoch')"
+    seconds = instant / SECOND
+    # PostgreSQL computes a subquery once, not per row.
+    time = (
+        sa.select(func.to_timestamp(seconds)).scalar_subquery() if is_postgres else func.datetime(seconds, "unixepoch")
+    )
+    now = str(time.compile(compile_kwargs={"literal_binds": True}))
     other_types = {"current_date": f"date({now})", "localtimestamp": f"CAST({now} AS timestamp)"}
 
     def replacement(match: re.Match[str]) -> str:
