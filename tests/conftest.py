@@ -50,23 +50,24 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem() -> Generator[None, object, object]:
-    """Expand a ``full_except`` mark into a ``full`` mark on each case that it does not name."""
+    """Expand ``full_except`` and ``slow_except`` into a ``full`` or ``slow`` mark on each case that is not named."""
     cases = yield
-    if isinstance(cases, list) and cases and (mark := cases[0].get_closest_marker("full_except")):
-        default_cases = {case for case_id in mark.args for case in _default_cases(cases, case_id)}
-        for case in set(cases) - default_cases:
-            case.add_marker(pytest.mark.full)
+    for tier in ("full", "slow"):
+        if isinstance(cases, list) and cases and (mark := cases[0].get_closest_marker(f"{tier}_except")):
+            named_cases = {case for case_id in mark.args for case in _named_cases(cases, mark, case_id)}
+            for case in set(cases) - named_cases:
+                case.add_marker(tier)
     return cases
 
 
-def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Function]:
-    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave CI."""
+def _named_cases(cases: list[pytest.Function], mark: pytest.Mark, case_id: str) -> list[pytest.Function]:
+    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave its tier."""
     ids = {
         case: case.callspec.id for case in cases if hasattr(case, "callspec") and not case.get_closest_marker("full")
     }
     matches = [case for case, name in ids.items() if f"-{case_id}-" in f"-{name}-"]
     if not matches:
-        problem = f"full_except({case_id!r}) matches no case; choose from {list(ids.values())}"
+        problem = f"{mark.name}({case_id!r}) matches no case; choose from {list(ids.values())}"
         raise pytest.Collector.CollectError(f"{cases[0].originalname}: {problem}")
     return matches
 
