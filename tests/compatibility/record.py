@@ -63,6 +63,11 @@ def commits(since: str = "0") -> dict[str, str]:
     return {build["version"]: build["commit"] for build in builds if Version(build["version"]) >= Version(since)}
 
 
+def newest_version() -> str:
+    """Return the version of the newest release or baseline."""
+    return max(commits(), key=Version)
+
+
 def extract(commit: str, folder: Path) -> None:
     """Write the files of a commit to a folder."""
     tree = subprocess.check_output(["git", "archive", "--format=zip", "-0", commit], cwd=ROOT)

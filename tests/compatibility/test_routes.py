@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any
 
 import pytest
-from tests.compatibility.record import ROOT, commits
+from tests.compatibility.record import ROOT, commits, newest_version
 
 from redrive.api.openapi import openapi
 
@@ -112,7 +112,7 @@ def test_api_keeps_every_route_and_field_of_earlier_versions(release: str) -> No
 @pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", commits(since="0.6.0.dev0+1167db8"))
-@pytest.mark.full_except("0.6.0.dev0+1167db8")
+@pytest.mark.full_except("0.6.0.dev0+1167db8", newest_version())
 def test_api_accepts_every_request_that_released_versions_accepted(release: str) -> None:
     before, now = json.loads(released(release)), openapi()
     assert sorted(restrictions(before, now)) == []

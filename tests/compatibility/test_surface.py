@@ -89,9 +89,10 @@ def test_released_python_and_cli_interfaces_are_unchanged() -> None:
     assert ON_PURPOSE.keys() <= changes.keys(), "these are as they were: take them off the list"
 
 
-@pytest.mark.full
+@pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("path", PUBLIC_RECORDS, ids=lambda path: path.parent.name)
+@pytest.mark.full_except(max((path.parent.name for path in PUBLIC_RECORDS), key=Version))
 def test_public_interfaces_of_releases_since_0_6_0_are_unchanged(path: Path) -> None:
     assert changes_since(path.parent).keys() <= allowed_changes(path.parent.name)
 
@@ -108,8 +109,9 @@ def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
         assert f"class {name}:" in public
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("version", sorted({str(record.LAST_WITH_INTERNALS), max(record.commits(), key=Version)}))
+@pytest.mark.slow
+@pytest.mark.parametrize("version", sorted({str(record.LAST_WITH_INTERNALS), record.newest_version()}))
+@pytest.mark.full_except(record.newest_version())
 def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_version(version: str, tmp_path: Path) -> None:
     """Also covers the last build whose internal classes are guaranteed, which has no recording of its own."""
     public_only = Version(version) > record.LAST_WITH_INTERNALS
@@ -152,7 +154,7 @@ def test_a_later_release_freezes_only_earlier_and_documented_module_paths() -> N
 @pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("version", record.commits(since="0.6.0.dev0+1167db8"))
-@pytest.mark.full_except("0.6.0.dev0+1167db8")
+@pytest.mark.full_except("0.6.0.dev0+1167db8", record.newest_version())
 def test_django_api_and_every_released_module_path_still_exist(version: str, tmp_path: Path) -> None:
     """Runs with Django 6, without which some modules cannot be imported."""
     modules = sorted(frozen_modules(record.commits()[version]))
