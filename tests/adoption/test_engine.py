@@ -31,7 +31,6 @@ def active_records(app):
 
 @pytest.mark.slow
 @pytest.mark.promise("adoption-resumes")
-@pytest.mark.full_except("sqlite")
 def test_repeatedly_interrupted_adoption_keeps_the_copy_closed_until_it_finishes(rig, url, request, monkeypatch):
     rig.populate("acme", "zenith")
     monkeypatch.setattr(steps, "PAGE_SIZE", 3)

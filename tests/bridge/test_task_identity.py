@@ -250,7 +250,6 @@ def test_each_failed_replay_has_one_dead_letter_and_counts_towards_the_limit(rig
 
 
 @pytest.mark.slow
-@on_sqlite_in_ci
 def test_existing_duplicates_replay_once(rig: TaskRig) -> None:
     rig.report_without_keys(failure(), failure(), failure())
     first, second, third = rig.open_ids()

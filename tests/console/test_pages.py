@@ -33,6 +33,7 @@ from tests.support.console_rig import (
     console_rig,
     swept_app,
 )
+from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.wording import mentions
 
 from redrive import AddressPolicy, DestinationSettings, Policy, Redrive
@@ -56,8 +57,9 @@ ONCE = Policy(max_attempts=1, max_age=HOUR)
 
 
 @pytest.fixture
-def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
-    with console_rig(tmp_path / "ledger.db") as rig:
+def testbed(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
+    location = ledger_location(request, tmp_path) if hasattr(request, "param") else tmp_path / "ledger.db"
+    with console_rig(location) as rig:
         yield rig
 
 
@@ -1049,6 +1051,7 @@ def test_limits_form_saves_changes_and_shows_their_author(testbed: ConsoleRig) -
 
 
 @pytest.mark.promise("console-settings")
+@pytest.mark.parametrize("testbed", LEDGERS, indirect=True)
 def test_limits_form_preserves_concurrent_changes(testbed: ConsoleRig) -> None:
     portal = testbed.destination("portal")
     ops, gate = testbed.browser("ops", Role.OPERATOR), Gate(GateKind.DESTINATION, portal)

@@ -37,7 +37,6 @@ def test_every_table_has_a_rule(rig):
 
 @pytest.mark.slow
 @pytest.mark.promise("erasure-resumes")
-@pytest.mark.full_except("sqlite")
 def test_erasure_can_stop_after_any_transaction(rig):
     rig.populate("zenith", "acme")
     before, neighbour = rig.dump(), rig.rows_with("zenith")

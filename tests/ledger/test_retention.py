@@ -519,7 +519,7 @@ def test_purge_scans_only_id_ranges_that_contain_expired_rows(
 @pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.parametrize("where", ["between", "within"])
-@pytest.mark.full_except("sqlite-between")
+@pytest.mark.full_except("sqlite-between", "postgres-between")
 def test_killed_purge_leaves_a_consistent_ledger_and_the_next_run_finishes(
     ledger_harness: LedgerHarness, where: str
 ) -> None:
@@ -567,7 +567,6 @@ page.purge(ledger, rules, chunk=4, between=lambda took: True if {where == "withi
 
 @pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
-@pytest.mark.full_except("sqlite")
 def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarness) -> None:
     for n in range(40):
         ledger_harness.publish(f"e{n}", ["dst_1", "dst_2"])
@@ -606,7 +605,6 @@ def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarne
 
 @pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
-@pytest.mark.full_except("sqlite")
 def test_purge_concurrent_with_workers_and_producers_loses_no_work(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -81,7 +81,6 @@ def test_state_matches_history_after_random_operations(harness: LedgerHarness, s
 
 @pytest.mark.slow
 @pytest.mark.promise("verify-live", "postgres-verify")
-@pytest.mark.full_except("sqlite")
 def test_verify_raises_no_false_alarm_while_workers_work(harness: LedgerHarness) -> None:
     churn = Churn(harness, 99)
     errors: list[BaseException] = []

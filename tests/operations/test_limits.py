@@ -553,7 +553,6 @@ def claim(ledger: Any, worker: int, claim_size: int) -> list[Any]:
 
 
 @pytest.mark.slow
-@pytest.mark.full_except("sqlite")
 def test_concurrent_claims_never_exceed_the_limit(job_queue: QueueHarness, limits: Limits) -> None:
     """Nobody ends anything within a round, so that each has exactly as many leases as there are places."""
     rng = random.Random(5)
@@ -703,7 +702,6 @@ def test_updating_a_limit_refills_its_token_bucket_only_if_the_rate_or_burst_cha
 
 @pytest.mark.slow
 @pytest.mark.promise("rate-within-its-burst")
-@pytest.mark.full_except("sqlite")
 def test_global_rate_limit_holds_in_every_time_window_across_several_workers(
     job_queue: QueueHarness, limits: Limits
 ) -> None:

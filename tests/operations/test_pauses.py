@@ -143,7 +143,6 @@ def test_pause_applies_to_other_connections_at_once_and_uses_no_attempt(harness:
 
 @pytest.mark.slow
 @pytest.mark.promise("pause-in-force-at-once")
-@pytest.mark.full_except("sqlite")
 def test_nothing_starts_after_pause_returns_despite_concurrent_claims(harness: PauseHarness) -> None:
     for n in range(300):
         harness.enqueue(f"k{n}")
@@ -432,7 +431,8 @@ def test_delivery_does_not_expire_before_an_ended_pause_extends_its_deadline(har
 
 
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
+@pytest.mark.full_except("sqlite", "postgres-all")
 def test_background_task_finishes_adding_paused_time_to_expiry_deadlines_after_an_interrupted_resume(
     harness: PauseHarness, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -63,6 +63,7 @@ def process(folder: Path, name: str) -> Iterator[subprocess.Popen[bytes]]:
     ("url", "kind", "count", "rounds"),
     [
         ("sqlite", "redis", 100, 1),
+        ("postgres", "redis", 100, 1),
         pytest.param("sqlite", "redis", 2000, 4, marks=pytest.mark.full),
         *(pytest.param("postgres", kind, 2000, 4, marks=pytest.mark.full) for kind in BROKERS),
     ],

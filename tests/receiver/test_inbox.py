@@ -218,7 +218,7 @@ def test_inbox_table_stays_bounded_without_explicit_pruning(engine: sa.Engine) -
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_pruning_uses_the_index_and_skips_locked_rows(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(clock=clock)

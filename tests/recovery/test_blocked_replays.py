@@ -30,7 +30,7 @@ def obstacles(rig, plan, name):
 
 
 @pytest.mark.parametrize(("canary", "rivals"), [(20, 0), (1, 1)])
-@pytest.mark.full_except("sqlite-20-0", "sqlite-1-1")
+@pytest.mark.full_except("sqlite-20-0", "sqlite-1-1", "postgres-20-0")
 def test_busy_lock_delays_no_other_tenant(rig, canary, rivals):
     rig.dead(range(12), lock="account:7")
     other_tenants(rig)

@@ -124,7 +124,8 @@ def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_overrid
 
 @pytest.mark.promise("dead-correct", "dead-discard")
 @pytest.mark.parametrize("first", ["release", "discard"])
-@pytest.mark.full_except("sqlite-release")
+@pytest.mark.slow_except("sqlite-release")
+@pytest.mark.full_except("sqlite-release", "postgres")
 def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness, first: str) -> None:
     """Whoever holds the delivery is done first; the other finds what then is, not what it saw before it waited."""
     create_dead_letter(harness, "a")

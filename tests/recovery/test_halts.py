@@ -160,7 +160,6 @@ def test_delivery_requeued_after_its_replay_stopped_is_not_claimed_again(harness
 
 
 @pytest.mark.slow
-@pytest.mark.full_except("sqlite")
 def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_claims(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
     view = start_replay(harness)

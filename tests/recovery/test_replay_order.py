@@ -57,7 +57,7 @@ def test_start_takes_the_turn_from_a_newer_delivery(rig, lock):
     assert rig.drain() == [0, 1, 2]
 
 
-@pytest.mark.full
+@pytest.mark.slow
 @pytest.mark.parametrize("rig", ["postgres"], indirect=True)
 def test_start_waits_for_a_worker_that_is_passing_the_turn(rig):
     rig.dead([0], sequence="s")

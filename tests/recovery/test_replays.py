@@ -784,7 +784,6 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
 
 @pytest.mark.slow
 @pytest.mark.promise("redrive-survives-kill")
-@pytest.mark.full_except("sqlite")
 def test_killed_replay_continues_without_loss_or_duplicates(harness: LedgerHarness) -> None:
     """Killed at statements all over a step, and between two steps."""
     deliveries = create_dead_letters(harness, *(f"k{n}" for n in range(40)))

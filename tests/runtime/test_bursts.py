@@ -136,7 +136,6 @@ def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
 
 @pytest.mark.slow
 @pytest.mark.promise("worker-burst")
-@pytest.mark.full_except("sqlite")
 def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
     payloads: list[Any] = []
     with make_fleet_app(url) as app:

@@ -100,7 +100,7 @@ def enqueue(app: Redrive, handler: str, action: str) -> str:
 
 
 @pytest.mark.promise("isolated-job")
-@pytest.mark.full_except("sqlite-cli")
+@pytest.mark.full_except("sqlite-cli", "postgres-cli")
 @pytest.mark.parametrize("kind", WORKERS)
 def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: str) -> None:
     large = "x" * 900_000

@@ -148,7 +148,6 @@ def test_memory_limit_below_the_startup_size_does_not_cause_a_restart_loop(app: 
 
 
 @pytest.mark.promise("isolated-cancel")
-@pytest.mark.full_except("sqlite")
 def test_cancelling_an_isolated_job_kills_it_and_its_subprocesses(app: Redrive) -> None:
     (job,) = enqueue(app, "isolated", "hang")
     with worker(app):

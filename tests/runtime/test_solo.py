@@ -119,7 +119,6 @@ def kill_on_exit(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[
 
 
 @pytest.mark.promise("poison-attempted-alone")
-@pytest.mark.full_except("sqlite")
 def test_job_that_crashes_its_worker_makes_each_other_job_lose_at_most_one_attempt(shop: Shop) -> None:
     # A longer lease, so that one process does not take a stall of the other for a crash.
     tasks = shop.folder / "shop_tasks.py"
@@ -352,7 +351,7 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
 
 
 @pytest.mark.promise("alone-is-alone")
-@pytest.mark.full
+@pytest.mark.full_except("postgres")
 def test_job_that_crashes_a_subprocess_does_not_make_the_job_run_before_it_lose_an_attempt(shop: Shop) -> None:
     """Each second one kills the child at once, when the one before it has only just ended in it."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", "slots=50, solo_children=1")
@@ -451,7 +450,7 @@ def test_isolated_processes_exit_when_their_worker_is_killed(shop: Shop) -> None
 
 
 @pytest.mark.promise("children-end-with-their-work")
-@pytest.mark.full
+@pytest.mark.full_except("postgres")
 def test_isolated_processes_shut_down_in_parallel_with_their_worker(shop: Shop) -> None:
     """At once, and not only when it is done: a supervisor gives a worker one drain, and not two."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")

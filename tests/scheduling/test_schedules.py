@@ -97,7 +97,6 @@ def test_each_due_time_creates_one_job_keyed_by_its_scheduled_time(harness: Sche
 
 @pytest.mark.slow
 @pytest.mark.promise("schedule-once")
-@pytest.mark.full_except("sqlite")
 def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarness) -> None:
     definitions = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
     harness.tick(*definitions)

@@ -146,7 +146,6 @@ def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop
 
 @pytest.mark.slow
 @pytest.mark.promise("tenant-schedule")
-@pytest.mark.full_except("sqlite")
 def test_concurrent_workers_enqueue_a_burst_once_and_in_batches(shop: Shop) -> None:
     count, batch_sizes = BATCH_SIZE + 30, []
     for number in range(count):

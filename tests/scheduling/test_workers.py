@@ -65,7 +65,6 @@ def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("kind", "point"), [("sqlite", "enqueue.before_commit"), ("postgres", "enqueue.after_commit")], ids=str
 )
-@pytest.mark.full_except("sqlite-enqueue.before_commit")
 def test_a_worker_killed_while_it_starts_a_run_neither_loses_nor_repeats_it(
     tmp_path: Path, kind: str, point: str, request: pytest.FixtureRequest
 ) -> None:

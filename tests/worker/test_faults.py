@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 from tests.support.engine_support import (
     FAST,
@@ -28,7 +29,7 @@ from tests.support.engine_support import (
     tamper,
     until,
 )
-from tests.support.fleet_support import execute, make_fleet_app
+from tests.support.fleet_support import execute, make_fleet_app, register_handler
 from tests.support.worker_time import LeaseClock, record_calls
 
 from redrive import Context, Policy, Redrive, Retry
@@ -388,6 +389,27 @@ async def stop_during_registration(app: Redrive, caplog: pytest.LogCaptureFixtur
     """Told to stop before it could begin, a worker ends without having been one."""
     async with running_worker(app):
         await until(lambda: "registration failed (1 in a row)" in caplog.text)
+
+
+@pytest.mark.slow
+@pytest.mark.promise("worker-starts-on-a-busy-ledger")
+def test_worker_starts_after_a_postgres_lock_outlasts_its_lock_timeout(
+    database: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    payloads: list[int] = []
+    with make_fleet_app(database) as app, psycopg.connect(database) as holder:
+        register_handler(app, payloads)
+        app.enqueue("job", 1)
+        holder.execute("LOCK TABLE redrive.worker IN EXCLUSIVE MODE")
+
+        async def main() -> None:
+            async with running_worker(app):
+                await until(lambda: "registration failed" in caplog.text)
+                holder.rollback()
+                await until(lambda: payloads == [1])
+
+        asyncio.run(main())
+        assert_verified(app)
 
 
 @pytest.mark.promise("worker-starts-on-a-busy-ledger")

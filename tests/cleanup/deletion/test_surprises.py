@@ -217,7 +217,6 @@ def test_legal_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_post
 
 
 @pytest.mark.promise("sweep-gives-way")
-@pytest.mark.full
 def test_install_does_not_block_placing_legal_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()

@@ -106,7 +106,6 @@ def test_concurrent_legal_holds_on_one_tenant_do_not_block_each_other(shop: Shop
 
 
 @pytest.mark.promise("sweep-gives-way")
-@pytest.mark.full
 def test_row_lock_timeout_shrinks_the_next_batch(shop: Shop) -> None:
     notes = shop.add("acme", 200, 8)
     waits = sa.text("SELECT virtualtransaction FROM pg_locks WHERE NOT granted")
@@ -197,7 +196,6 @@ def test_sweep_returns_to_a_skipped_row_if_its_legal_hold_is_released_mid_sweep(
 
 
 @pytest.mark.promise("sweep-cancels-at-once")
-@pytest.mark.full
 def test_cancelling_a_sweep_waits_for_the_running_batch(shop: Shop) -> None:
     shop.add("acme", 200, 4)
     started, proceed = threading.Event(), threading.Event()

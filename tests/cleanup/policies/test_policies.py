@@ -192,7 +192,7 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
 
 
 @pytest.mark.promise("sweep-one-set")
-@pytest.mark.full
+@pytest.mark.full_except("postgres")
 def test_killed_and_concurrent_sweep_starts_create_one_set_of_partitions(shop: Shop) -> None:
     shop.settings(POLICY + "partition = 10\n")
     shop.add("whale", 200, 45)

@@ -148,7 +148,7 @@ def test_skipping_triggers_keeps_foreign_keys_and_the_hold_guard(swept: Swept) -
         assert query(swept, count_changes) > changes
 
 
-@pytest.mark.full
+@pytest.mark.slow
 @postgres_only
 def test_triggers_fire_for_a_write_that_starts_while_a_restore_skips_them(swept: Swept) -> None:
     with swept_notes(swept, "CREATE TABLE queue (id INTEGER)") as undo, ThreadPoolExecutor(1) as pool:

@@ -114,7 +114,8 @@ def test_invalid_output_of_a_custom_partitioning_function_starts_no_sweep(tmp_pa
 
 
 @pytest.mark.promise("sweep-divided")
-@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.full_except("postgres")
 def test_custom_partitioning_function_runs_once_even_if_sweep_run_is_killed_and_rerun(shop: Shop) -> None:
     module = f"divided_{shop.engine.name}"  # one is imported once in a process
     (shop.folder / f"{module}.py").write_text(

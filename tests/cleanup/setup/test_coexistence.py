@@ -68,7 +68,8 @@ def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_
 
 
 @pytest.mark.promise("sweep-gives-way")
-@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.alone
 def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: Shop) -> None:
     (note,) = shop.add("acme", 200)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:

@@ -508,7 +508,7 @@ def open_second_ledger(harness: LedgerHarness) -> Any:
     return open_ledger(harness.url, "test", harness.clock)
 
 
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_two_processes_claim_every_delivery_exactly_once(queue: QueueHarness) -> None:
     for number in range(30):
         queue.add(2, tenant=f"t{number}")

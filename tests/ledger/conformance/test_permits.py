@@ -207,7 +207,7 @@ def test_concurrency_limit_holds_under_random_operations(queue: QueueHarness, se
 
 
 @pytest.mark.promise("concurrency-never-one-over")
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_concurrency_limit_holds_under_concurrent_claims(queue: QueueHarness) -> None:
     """Eight claimers through two processes, at once."""
     harness = queue.desk

@@ -12,7 +12,7 @@ from redrive.domain.delivery import AcceptResult, CompletionStatus, Disposition,
 from redrive.domain.ports import LaneDemand
 
 
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_fifty_concurrent_enqueues_each_get_their_own_result(bench: Bench) -> None:
     batches = bench.together(
         *(bench.ledger.accept([work(f"k{n}"), work("shared")], "library", "p", False) for n in range(50))

@@ -151,7 +151,7 @@ def test_after_an_expired_lease_is_recovered_its_success_is_accepted_but_its_fai
 
 
 @pytest.mark.promise("reaper-fenced", "postgres-fenced")
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(40)])
     leases = bench.reserve(40)
@@ -170,7 +170,7 @@ def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench)
 
 
 @pytest.mark.promise("reaper-fenced", "ledger-conformance", "postgres-fenced")
-@pytest.mark.full_except("sqlite")
+@pytest.mark.slow_except("sqlite")
 def test_concurrent_workers_recover_each_expired_lease_once(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(30)])
     leases = bench.reserve(30)

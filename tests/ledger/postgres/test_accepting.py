@@ -211,7 +211,6 @@ def test_enqueue_blocked_by_an_open_transaction_does_not_block_others(url: str, 
 
 
 @pytest.mark.promise("postgres-coalesced")
-@pytest.mark.full
 def test_concurrent_enqueues_are_batched_into_few_queries_and_each_gets_its_own_result(url: str) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(

@@ -307,7 +307,7 @@ def test_handler_writes_and_job_completion_commit_together_or_not_at_all(url: st
 
 
 @pytest.mark.slow
-@pytest.mark.promise("postgres-close-in")
+@pytest.mark.promise("close-in-fenced", "postgres-close-in")
 @pytest.mark.parametrize("driver", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
 @pytest.mark.full_except("psycopg")
 def test_completing_in_the_handlers_transaction_commits_nothing_after_losing_the_lease(url: str, driver: str) -> None:

@@ -283,7 +283,7 @@ def test_the_callers_session_is_left_as_it_was(url: str, driver: str) -> None:
         assert (count(url, "redrive.delivery"), count(url, "redrive.repeat")) == (2, 2)
 
 
-@pytest.mark.promise("postgres-limits")
+@pytest.mark.promise("ledger-locked", "postgres-limits")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 def test_lock_timeout_raises_ledger_busy(url: str, driver: str) -> None:
     """Whatever the driver wraps its errors into; and a broken transaction says so."""

@@ -9,7 +9,6 @@ from tests.worker.crash.rig import KILLED
 
 @pytest.mark.slow
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")
-@pytest.mark.full_except("sqlite")
 def test_kill_before_commit_rolls_back_both_handler_writes_and_job_completion(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1})
     rig.produce()
@@ -30,7 +29,8 @@ def test_kill_before_commit_rolls_back_both_handler_writes_and_job_completion(ma
 
 
 @pytest.mark.promise("close-in-transaction", "contract-on-postgresql")
-@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.full_except("postgres")
 def test_kill_after_commit_keeps_handler_writes_and_job_completion_without_a_retry(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1}, die_after_commit=True)
     rig.produce()

@@ -92,7 +92,6 @@ def test_every_failpoint_has_a_description_and_an_expected_state() -> None:
     "postgres-chaos",
 )
 @pytest.mark.parametrize(("name", "kind"), RUNS)
-@pytest.mark.full_except("sqlite")
 def test_worker_killed_at_each_failpoint_loses_no_delivery(crash_runs: CrashRuns, name: str, kind: str) -> None:
     run = _get_run(crash_runs, name, kind)  # raises what the run raised: it asserts the kill, the checker and verify
     snapshot = run.at_kill

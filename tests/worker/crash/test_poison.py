@@ -19,7 +19,7 @@ CRASH_MODES = [("kill", KILLED), ("exit", 3), ("segv", -signal.SIGSEGV)]
 @pytest.mark.parametrize(
     ("ledger_factory", "how", "status"), on_both_backends(CRASH_MODES, CRASH_MODES[:1]), indirect=["ledger_factory"]
 )
-@pytest.mark.full_except("sqlite-exit-3")
+@pytest.mark.full_except("sqlite-exit-3", "postgres-kill--9")
 def test_poison_job_is_dead_lettered_after_exactly_max_attempts(make_rig: MakeRig, how: str, status: int) -> None:
     rig = make_rig(
         events={"ok": 3}, jobs={"plain": 3, "sync": 2, "ledgered": 1, "poison": 1}, max_attempts=BUDGET, poison=how

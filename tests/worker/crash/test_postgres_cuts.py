@@ -176,7 +176,6 @@ def test_leases_from_a_lost_claim_reply_are_not_given_to_another_worker(cut: Cut
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@pytest.mark.full
 def test_reconnected_worker_waits_for_its_claim_still_running_on_the_server(cut: CutRig) -> None:
     """Cut off while it waits for a lock, it commits leases later: they are this worker's, and not charged as lost."""
     cut.app.limits.set(Gate(GateKind.ALL, ""), concurrency=100)

@@ -43,7 +43,8 @@ def _evidence(rig: Rig) -> list[tuple[str, int]]:
 @pytest.mark.parametrize(
     ("ledger_factory", "failpoint"), on_both_backends(BEFORE, BEFORE[-1:]), indirect=["ledger_factory"]
 )
-@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.full_except("postgres-send.before")
 def test_worker_suspended_before_sending_sends_nothing_after_losing_its_lease(
     make_rig: MakeRig, failpoint: str
 ) -> None:
@@ -124,7 +125,6 @@ def test_handler_suspended_past_its_lease_is_retried_and_its_late_success_is_rec
 
 @pytest.mark.slow
 @pytest.mark.promise("late-delivered-waiting")
-@pytest.mark.full_except("sqlite")
 def test_ledger_stays_consistent_when_a_worker_succeeds_after_its_lease_expired(make_rig: MakeRig) -> None:
     """Stopped past its lease with nobody to reap it: it closes its own attempt, and nothing is sent again."""
     rig, worker = _start_suspended_worker(make_rig, "send.after", events={"ok": 1}, jobs={})
