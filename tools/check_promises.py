@@ -3,16 +3,20 @@
 `docs/promises.toml` lists the promises: a table for each section, and an ID and a sentence for each promise. A test
 names the promises that it shows with ``@pytest.mark.promise("id")``. Promises under ``["not in this release"]`` must
 have no test. pytest collects the tests, so the check sees the same cases and marks as a test run.
+
+SQLite has one writer, so it cannot reveal a missing lock. CI must therefore test locking and crashes on PostgreSQL.
+Such promises and tests are recognised by their words, so that a new one is checked without being registered.
 """
 
 from __future__ import annotations
 
 import io
 import os
+import re
 import sys
 import tomllib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
@@ -35,6 +39,21 @@ FULL_TENANCY_CASES = {
     "test_links_and_sessions_of_the_previous_release_are_revoked": 1,
 }
 """The only tenancy tests with cases outside `make test`, and the number of their cases that may be marked `full`."""
+LOCKING_OR_CRASH = re.compile(
+    r"\b((dead)?lock(s|ed|ing)?|rac(e|es|ing)|concurrent(ly)?|simultaneous(ly)?|at the same (time|moment)"
+    r"|(two|several|many|number of) (workers|processes)|fenc(ed|ing)"
+    r"|crash(es|ed|ing)?|(sig)?kill(s|ed|ing)?|failpoints?|an interrupted|(worker|process) (dies|died|death))\b"
+)
+POSTGRES_EXEMPTIONS = {
+    "api-at-once": "tests the HTTP server; postgres-coalesced covers concurrent writes",
+    "children-as-they-are-needed": "tests the supervision of processes, without a ledger",
+    "demo-shows": "the demo uses SQLite",
+    "job-context": "only passes the fencing token to the handler",
+    "migrations": "describes SQLite; postgres-migrations is its counterpart",
+    "parsers-answer-or-say-why": "parsers use no database",
+    "worker-start-is-cheap": "only SQLite has a write lock",
+}
+"""Promises that match LOCKING_OR_CRASH but need no PostgreSQL case, with the reason."""
 
 
 class Collector:
@@ -64,6 +83,11 @@ def function_id(case_id: str) -> str:
     return case_id.partition("[")[0]
 
 
+def function_ids(cases: Iterable[pytest.Item]) -> set[str]:
+    """Return the IDs of the test functions that the cases belong to."""
+    return {function_id(case.nodeid) for case in cases}
+
+
 def promises_of(case: pytest.Item) -> set[str]:
     """Return the IDs of the promises that a case shows."""
     return {name for mark in case.iter_markers("promise") for name in mark.args}
@@ -77,6 +101,12 @@ def in_ci(case: pytest.Item) -> bool:
 def in_make_test(case: pytest.Item) -> bool:
     """Return whether `make test` runs a case."""
     return in_ci(case) and not case.get_closest_marker("slow")
+
+
+def locking_or_crash_term(text: str) -> str | None:
+    """Return the first term for locking or crashes in a sentence, a promise ID or a test name."""
+    match = LOCKING_OR_CRASH.search(re.sub("[-_]", " ", text.lower()))
+    return match[0] if match else None
 
 
 def malformed(sections: dict[str, Any]) -> Iterator[str]:
@@ -108,6 +138,27 @@ def promise_problems(promised: set[str], later: set[str], cases: list[pytest.Ite
         yield from (f"{test} {reason}" for mark, reason in NOT_SHOWING.items() if case.get_closest_marker(mark))
         for name in sorted(promises_of(case) - promised):
             yield f"{test} shows {name}, which is " + (LATER if name in later else f"no promise of {INDEX}")
+
+
+def postgres_problems(sentences: dict[str, str], cases: list[pytest.Item]) -> Iterator[str]:
+    """Report promises and tests about locking or crashes that CI does not check on PostgreSQL."""
+    postgres_cases = [case for case in cases if case.get_closest_marker("postgres")]
+    covered = {name for case in filter(in_ci, postgres_cases) for name in promises_of(case)}
+    for name, sentence in sentences.items():
+        term = None if name in covered else locking_or_crash_term(f"{name}: {sentence}")
+        if term and name not in POSTGRES_EXEMPTIONS:
+            yield (
+                f"{name}: mentions {term!r}, but has no PostgreSQL case in CI; add one that is not `full` or, if"
+                " PostgreSQL cannot affect the promise, list it in POSTGRES_EXEMPTIONS in tools/check_promises.py"
+            )
+        elif not term and name in POSTGRES_EXEMPTIONS:
+            yield f"{name}: needs no exemption; remove it from POSTGRES_EXEMPTIONS in tools/check_promises.py"
+
+    # Another test of the same promise is no substitute for the race itself.
+    omitted = function_ids(postgres_cases) - function_ids(filter(in_ci, postgres_cases))
+    for test in sorted(omitted & function_ids(filter(in_ci, cases))):
+        if term := locking_or_crash_term(test.rpartition("::")[2]):
+            yield f"{test}: mentions {term!r}, but CI omits its PostgreSQL cases; make one `slow` instead of `full`"
 
 
 def tier_problems(cases: list[pytest.Item]) -> Iterator[str]:
@@ -143,11 +194,16 @@ def main() -> int:
     if problems:
         return report("promises", problems, "")
     later = set(sections.pop(LATER, {}))
-    promised = {name for promises in sections.values() for name in promises}
+    promised = {name: sentence for promises in sections.values() for name, sentence in promises.items()}
     if not promised:
         return report("promises", ["no promises: nothing was checked"], "")
     cases = collect(root)
-    problems = [*promise_problems(promised, later, cases), *tier_problems(cases), *mutant_problems(mutants, cases)]
+    problems = [
+        *promise_problems(set(promised), later, cases),
+        *postgres_problems(promised, cases),
+        *tier_problems(cases),
+        *mutant_problems(mutants, cases),
+    ]
     summary = f"{len(promised)} promises, {len(mutants)} mutants and {len(later)} promises {LATER}"
     summary += f"; of {len(cases)} cases, CI runs {sum(map(in_ci, cases))}"
     summary += f" and `make test` runs {sum(map(in_make_test, cases))}"

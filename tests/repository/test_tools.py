@@ -342,7 +342,7 @@ def small_tree(root: Path, *, index: str = INDEX, mutants: str = "", tests: str 
     write(root, "tests/contract/__init__.py", "")
     write(root, "tests/contract/suite.py", SUITE)
     write(root, "tests/unit/test_x.py", TESTS + tests)
-    markers = '["alone: x", "full: x", "promise: x", "slow: x"]'
+    markers = '["alone: x", "full: x", "postgres: x", "promise: x", "slow: x"]'
     write(root, "pyproject.toml", f'[tool.pytest.ini_options]\npythonpath = [".", "src"]\nmarkers = {markers}\n')
     write(root, "tests/mutants/registry.toml", mutants)
     write(root, "docs/promises.toml", index)
@@ -397,6 +397,46 @@ def test_guarantee_coverage_lint_fails_if_listed_guarantees_and_pytest_markers_d
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
     assert code == 1, output
     assert expected in output
+
+
+def on_both_databases(name: str, promise: str, postgres_tier: str) -> str:
+    """Return the source of a test whose SQLite case runs in `make test`."""
+    return f"""
+@pytest.mark.promise("{promise}")
+@pytest.mark.parametrize("db", [1, pytest.param(2, marks=[pytest.mark.postgres, pytest.mark.{postgres_tier}])])
+def {name}(db): pass
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.promise("tooling-can-fail")
+def test_promise_about_locking_or_crashes_needs_a_postgres_case_in_ci(tmp_path: Path) -> None:
+    index = """
+sqlite-only = "Concurrent calls create one job."
+only-full = "A SIGKILL loses nothing."
+survives-crashes = "Only its ID names the subject."
+covered = "The row is locked."
+unrelated = "A trace shows the clock of a blocked job."
+demo-shows = "The demo, which is exempt, kills a worker."
+job-context = "Its exemption is out of date."
+"""
+    tests = """
+@pytest.mark.promise("sqlite-only", "survives-crashes", "unrelated", "demo-shows", "job-context")
+def test_on_sqlite(): pass
+"""
+    tests += on_both_databases("test_full", "only-full", "full") + on_both_databases("test_slow", "covered", "slow")
+    code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
+    reported = [name for name in tomllib.loads(index) if f"{name}:" in output]
+    assert (code, reported) == (1, ["sqlite-only", "only-full", "survives-crashes", "job-context"]), output
+
+
+@pytest.mark.slow
+@pytest.mark.promise("tooling-can-fail")
+def test_race_that_ci_runs_only_on_sqlite_fails_the_check_although_its_promise_is_covered(tmp_path: Path) -> None:
+    tiers = {"test_claims_race": "full", "test_reapers_race": "slow", "test_listing": "full"}
+    tests = "".join(on_both_databases(name, "limited", tier) for name, tier in tiers.items())
+    code, output = run("check_promises.py", small_tree(tmp_path, tests=tests))
+    assert (code, re.findall(r"test_x.py::(\w+)", output)) == (1, ["test_claims_race"]), output
 
 
 @pytest.mark.slow
