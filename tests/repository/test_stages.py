@@ -77,6 +77,16 @@ def test_unknown_area_or_stage_is_an_error_that_lists_the_choices(checkout: Path
     assert (result.returncode, choice in result.stderr) == (2, True), result.stderr
 
 
+def test_weekly_workflow_runs_every_release_stage_that_ci_omits() -> None:
+    def words(file: str, pattern: str) -> set[str]:
+        (text,) = re.findall(pattern, (ROOT / file).read_text(), re.MULTILINE | re.DOTALL)
+        return set(re.findall(r"[\w-]+", text))
+
+    stages = words("tools/test", r"^stages=(.*?)^python=")
+    release, ci = (stages & words("tools/test", rf"^  {option}\)$(.*?);;") for option in ("--full", "--ci"))
+    assert words(".github/workflows/weekly.yml", r"stage: \[(.*?)\]") == release - ci - {"default"}
+
+
 def test_version_sensitive_tests_exist() -> None:
     (selection,) = re.findall(
         r'^version_sensitive="(.*?)"', (ROOT / "tools/test").read_text(), re.MULTILINE | re.DOTALL

@@ -1,0 +1,46 @@
+# Runs the stages of `make test-full` that are too long for every commit. CONTRIBUTING.md describes them.
+name: Weekly
+
+on:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+
+jobs:
+  stage:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [long, mutants, wheel-git, pythons, newest, rabbitmq4, postgres13, postgres-newest]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    container: # the same as in ci.yml
+      image: python:3.13-bookworm
+      options: --init --tmpfs /dev/shm:rw,exec,size=6g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade tests build earlier releases from the history
+          persist-credentials: false
+      - name: Prepare the container
+        run: |
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update -qq
+          apt-get install -qq --yes --no-install-recommends python3-venv
+      - uses: mamba-org/setup-micromamba@v2 # for the stages that install from conda-forge
+        with:
+          init-shell: none
+      - run: make test-full STAGE=${{ matrix.stage }}
+      - name: Upload the report
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.stage }}
+          path: build/tests
