@@ -16,8 +16,7 @@ from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
-from redrive.worker.django import fresh_async_connections, fresh_connections
-from redrive.worker.django_reuse import close_idle_connections
+from redrive.worker import scopes
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
@@ -67,7 +66,7 @@ class HookRunner:
             stopped.cancel()
             for hook in reversed(self._hooks.stop):
                 await _call_hook("worker stop", hook, timeout_s=self._time_left())
-            close_idle_connections()
+            scopes.close()
 
     async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
         """Return whether an idle worker should continue, because a hook may enqueue a job or ``other`` finds work."""
@@ -147,19 +146,25 @@ class HookRunner:
 async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | None) -> BaseException | None:
     """Call a hook, in a thread unless it is async. Log and return its exception, if any."""
 
-    def in_thread() -> object:
-        with fresh_connections(thread_ends=True):
-            try:
-                return hook(*args)
-            except StopIteration as exc:  # a future cannot carry this exception
-                raise RuntimeError("the hook raised StopIteration") from exc
+    async def finish(work: Awaitable[object]) -> None:
+        await work  # its result may be a background task, which the scope must not wait for
+
+    def begin() -> Awaitable[None] | None:
+        try:
+            value = hook(*args)
+        except StopIteration as exc:  # a future cannot carry this exception
+            raise RuntimeError("the hook raised StopIteration") from exc
+        return finish(value) if inspect.isawaitable(value) else None
 
     try:
         async with asyncio.timeout(timeout_s) as timeout:
-            with fresh_async_connections():
-                value = hook(*args) if is_async(hook) else await to_daemon_thread(in_thread)
-                if inspect.isawaitable(value):
-                    await value
+            with scopes.task_scope():
+                if is_async(hook):
+                    work = scopes.call_async(begin)
+                else:
+                    work = await to_daemon_thread(scopes.call, begin, thread_ends=True)
+                if work is not None:
+                    await work
     except (Exception, SystemExit, asyncio.CancelledError) as exc:
         if isinstance(exc, asyncio.CancelledError) and (task := asyncio.current_task()) and task.cancelling():
             raise

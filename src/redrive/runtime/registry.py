@@ -31,8 +31,8 @@ from redrive.runtime.pools import with_selected_pools
 from redrive.runtime.task_defaults import with_task_defaults
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
+from redrive.worker import scopes
 from redrive.worker.context import current_context
-from redrive.worker.django import fresh_connections
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async, with_unknown
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
@@ -329,7 +329,7 @@ class HandlerRegistry(Producer):
             yield partial(publish_runs, self.ledger, self._event_request(events, None), runs)
             return
         specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
-        with fresh_connections(thread_ends=True), self._enqueue_middleware(specs) as chain:
+        with scopes.block(), self._enqueue_middleware(specs) as chain:
             request = self._job_request(specs, False, None)
             items = [
                 item if item.delay_us or item.available_at is not None else item._replace(available_at=run.starts_at)

@@ -46,7 +46,7 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
-from redrive.worker.django import FreshLoopThreads
+from redrive.worker import scopes
 from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
@@ -92,7 +92,7 @@ def run(
     async def main(signals: StopSignals) -> BurstResult | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
-        threads = FreshLoopThreads()
+        threads = scopes.ScopedLoopThreads()
         loop.set_default_executor(threads)
         drain_deadline = math.inf
 

@@ -35,15 +35,14 @@ from redrive.domain.outcome import (
     without_retry,
 )
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.pools import is_django_queue
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.running_job import RUNNING_JOB
-from redrive.worker import children
+from redrive.worker import children, scopes
+from redrive.worker.awaitables import await_nested
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
-from redrive.worker.django import exclude_session_waits, fresh_async_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, message_of, package_of
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
@@ -155,11 +154,13 @@ class JobHandler:
         self.check_arguments: Callable[[object], object] | None = None
         """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""
         self.no_retry_policy: int | None = None
-        """The version of a policy whose attempts serve only to replace lost ones. Set for Django's tasks."""
+        """The version of a policy whose attempts serve only to replace lost ones."""
         self.is_outage: Callable[[BaseException], bool] = lambda exc: False
         """Recognizes the exceptions that ``no_retry_policy`` treats as a lost attempt."""
         self.django_queues: Collection[str] = ()
-        """The handlers of the queues in which a Django task can be enqueued. Selecting one selects the task."""
+        """The handlers of the queues in which a framework's task can be enqueued. Selecting one selects the task."""
+        self.is_dispatcher = False
+        """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
         self.on_final_error: Callable[[str, BaseException], None] | None = None
         """Receives the delivery ID and the exception of an attempt that will not be retried."""
         self._control = control
@@ -217,7 +218,7 @@ class JobHandler:
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
-            with fresh_async_connections(guard):
+            with scopes.task_scope(guard):
                 if guard.on_unknown is not OnUnknown.CONFIRM:
                     outcome = await call(context, payload, guard)
                 else:
@@ -251,10 +252,12 @@ class JobHandler:
             if not self.is_async:
                 return await self._call_in_thread(context, payload, guard)
             guard.start()
-            if (timeout_s := self.timeout_of(context._lease)) is not None:
-                value = await self._await_with_timeout(timeout_s, self.function(context, payload), guard)
-            elif (value := await self.function(context, payload)) is not None:
-                value = await _await_nested(value)
+            timeout_s = self.timeout_of(context._lease)
+            work = scopes.call_async(self.function, context, payload)
+            if timeout_s is not None:
+                value = await self._await_with_timeout(timeout_s, work, guard)
+            elif (value := await work) is not None:
+                value = await await_nested(value)
         except _TimedOut as timeout:
             return await self._outcome_of_error(context, timeout.as_error(), timed_out=True)
         except (asyncio.CancelledError, KeyboardInterrupt):
@@ -273,11 +276,11 @@ class JobHandler:
     async def _await_with_timeout(seconds: float | None, work: Awaitable[Any], guard: LeaseGuard) -> Any:
         """Await ``work``, raising :class:`_TimedOut` after ``seconds``. Its own ``TimeoutError`` passes through."""
         if seconds is None:
-            return await _await_nested(await work)
+            return await await_nested(await work)
         try:
             async with asyncio.timeout(seconds) as timeout:
-                exclude_session_waits(guard, timeout)
-                return await _await_nested(await work)
+                scopes.exclude_waits(guard, timeout)
+                return await await_nested(await work)
         except TimeoutError as exc:
             if timeout.expired():
                 raise _TimedOut from exc.__context__
@@ -294,10 +297,9 @@ class JobHandler:
                     return _LEASE_GONE, None
                 if time.monotonic() >= queued_at + RECHECK_AFTER_S and self.is_stopped(context._lease):
                     return _STOPPED, None
-                with fresh_connections():
-                    guard.start()
-                    start_times.append(time.monotonic())
-                    return children.call(self.function, context, payload), None
+                guard.start()
+                start_times.append(time.monotonic())
+                return scopes.call(children.call, self.function, context, payload), None
             except BaseException as exc:
                 return None, exc
 
@@ -319,7 +321,7 @@ class JobHandler:
             return await self._outcome_of_error(context, exc) if start_times else self._defer_uncalled(context, exc)
         if value is not None:
             remaining_s = None if timeout_s is None else start_times[0] + timeout_s - time.monotonic()
-            value = await self._await_with_timeout(remaining_s, _await_nested(value), guard)
+            value = await self._await_with_timeout(remaining_s, await_nested(value), guard)
         return await self._outcome_of_return(context, value)
 
     async def _wait_for_thread(
@@ -433,7 +435,7 @@ class JobHandler:
         return replace(outcome, error=error, location=location, message=message, stack=stack)
 
     def _package_of_error(self, exc: BaseException) -> str:
-        if not is_django_queue(self.name):
+        if not self.is_dispatcher:
             return self._package
         return task_package((frame for frame, _ in traceback.walk_tb(exc.__traceback__)), self._package)
 
@@ -450,10 +452,10 @@ class JobHandler:
         def call_confirm() -> Any:
             guard.start()
             start_flags.append(True)
-            return confirm(context, payload)
+            return (scopes.call_async if is_async(confirm) else scopes.call)(confirm, context, payload)
 
         async def get_result() -> Any:
-            return await _await_nested(
+            return await await_nested(
                 call_confirm() if is_async(confirm) else await self._confirm_in_thread(call_confirm, guard)
             )
 
@@ -466,13 +468,12 @@ class JobHandler:
 
         def call() -> tuple[Any, BaseException | None]:
             try:
-                with fresh_connections():
-                    return call_confirm(), None
+                return call_confirm(), None
             except BaseException as exc:
                 return None, exc
 
         pool = self._threads()
-        thread_future = pool.submit(call)
+        thread_future = pool.submit(contextvars.copy_context().run, call)
         future = asyncio.wrap_future(thread_future)
         try:
             confirm_result, exc = await asyncio.shield(future)
@@ -499,17 +500,6 @@ class _TimedOut(Exception):
     def as_error(self) -> TimeoutError:
         """Return a ``TimeoutError`` with the frames in which an async handler was cancelled, if it was."""
         return TimeoutError().with_traceback(None if self.__cause__ is None else self.__cause__.__traceback__)
-
-
-async def _await_nested(value: Any) -> Any:
-    """Await any awaitable or future that a handler returned, because its work may not have started yet."""
-    while value is not None:
-        if isinstance(value, Future):
-            value = asyncio.wrap_future(value)
-        if not inspect.isawaitable(value):
-            break
-        value = await value
-    return value
 
 
 def is_async(function: Callable[..., Any]) -> bool:

@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import contextvars
 import copy
-import inspect
 import logging
 from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import Future
 from typing import Any
 
 from redrive.domain.signals import Signal
 from redrive.errors import ConfigError
+from redrive.worker import scopes
+from redrive.worker.awaitables import await_nested, is_pending
 from redrive.worker.context import Context
 from redrive.worker.jobs import JobHandler
 
@@ -93,8 +93,9 @@ def with_middleware(job: JobHandler, middleware: Sequence[Middleware]) -> JobHan
     def begin(context: Context, payload: Any) -> Any:
         with contextlib.ExitStack() as stack:
             chain = stack.enter_context(Chain(middleware, context, payload, overrides=(Signal,)))
+            chain.enter_context(scopes.inner_scope())
             chain.result = job.function(context, payload)
-            if _is_pending(chain.result):
+            if is_pending(chain.result):
                 stack.pop_all()
                 return _finish(chain)
         return chain.result
@@ -107,19 +108,14 @@ def with_middleware(job: JobHandler, middleware: Sequence[Middleware]) -> JobHan
         async def finish() -> Any:
             return await asyncio.create_task(value, context=variables)
 
-        return finish() if _is_pending(value) else value
+        return finish() if is_pending(value) else value
 
     wrapped = copy.copy(job)
     wrapped.function = begin if job.is_async else begin_in_thread
     return wrapped
 
 
-def _is_pending(value: object) -> bool:
-    return isinstance(value, Future) or inspect.isawaitable(value)
-
-
 async def _finish(chain: Chain) -> Any:
     with chain:
-        while _is_pending(value := chain.result):
-            chain.result = await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
+        chain.result = await await_nested(chain.result)
     return chain.result

@@ -12,7 +12,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.policy import OnUnknown
 from redrive.domain.pools import handler_of
 from redrive.domain.ports import Handler
-from redrive.worker.django import session_wait_s
+from redrive.worker import scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.slot import RunningAttempt
 
@@ -83,7 +83,7 @@ class StuckAttempts:
         # An attempt that first confirms an earlier unknown outcome makes two calls, each with its own timeout.
         calls = 2 if entry.on_unknown is OnUnknown.CONFIRM else 1
         # ``occupied`` is set if the handler has already timed out but its thread is still running.
-        return entry.occupied is not None or running_s(entry) - session_wait_s(entry) > calls * timeout_s
+        return entry.occupied is not None or running_s(entry) - scopes.wait_s(entry) > calls * timeout_s
 
     def set_abandoned(self, counts: Mapping[str, int]) -> None:
         """Record each handler's number of interrupted attempts that have not stopped. Thread-safe."""

@@ -24,9 +24,9 @@ from tests.support.services.proxy import Proxy
 
 from redrive import Policy, WorkerSettings
 from redrive.process.threads import job_calls
-from redrive.worker import django as worker_django
-from redrive.worker import django_limit
-from redrive.worker.django import (
+from redrive.worker.scopes import django as worker_django
+from redrive.worker.scopes import django_limit
+from redrive.worker.scopes.django import (
     FreshLoopThreads,
     close_async_connections,
     fresh_async_connections,

@@ -16,7 +16,7 @@ from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.testing.clock import Clock
 from redrive.testing.sandbox import Sandbox
-from redrive.worker.django import close_async_connections
+from redrive.worker.scopes.django import close_async_connections
 
 
 class DjangoSandbox(Sandbox):

@@ -8,8 +8,8 @@ from typing import Any
 
 from django.db import connections
 
-from redrive.worker.django import pool_options, pool_size
-from redrive.worker.django_limit import MAX_SESSIONS
+from redrive.worker.scopes.django import pool_options, pool_size
+from redrive.worker.scopes.django_limit import MAX_SESSIONS
 from redrive.worker.settings import SYNC_HANDLER_SLOTS, WorkerSettings
 
 _log = logging.getLogger("redrive.django")

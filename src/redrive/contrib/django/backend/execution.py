@@ -22,9 +22,9 @@ from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
 from redrive.worker.context import Context
-from redrive.worker.django import session_wait_s
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import invalid_result_error
+from redrive.worker.scopes.django import session_wait_s
 
 _MAX_LOOKUPS: Final = 20
 _LOOKUP_INTERVAL: Final = "30s"

@@ -25,7 +25,7 @@ from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.backend.tasks_api import Task
 from redrive.contrib.django.conf import check_keys
 from redrive.domain.policy import Policy
-from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME
+from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME, is_django_queue
 from redrive.domain.values import check_slug
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, RedriveError
 from redrive.worker.context import current_context
@@ -182,6 +182,7 @@ def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
         raise ImproperlyConfigured(f"TASKS[{handler.alias!r}] cannot register the handler {name!r}: {exc}") from exc
     job = app.job_handlers[name]
     job.dump_result = plain
+    job.is_dispatcher = is_django_queue(name)
     if "policy" not in handler.options:
         # By default a failed task is not retried, unless its worker was lost or the database was unavailable.
         job.no_retry_policy = job.policy.version

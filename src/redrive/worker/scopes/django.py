@@ -24,8 +24,8 @@ from typing import Any, Final, ParamSpec, TypeVar
 from redrive.process.threads import DaemonExecutor, LoopThreads
 from redrive.process.unix import IS_UNIX
 from redrive.worker.context import HANDLER
-from redrive.worker.django_limit import MAX_SESSIONS, SESSIONS, Permit, SessionLimit, WaitClock
-from redrive.worker.django_reuse import close_idle_connections, enable_reuse, keep_connection
+from redrive.worker.scopes.django_limit import MAX_SESSIONS, SESSIONS, Permit, SessionLimit, WaitClock
+from redrive.worker.scopes.django_reuse import close_idle_connections, enable_reuse, keep_connection
 
 P = ParamSpec("P")
 T = TypeVar("T")

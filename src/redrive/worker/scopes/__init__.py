@@ -1,0 +1,50 @@
+"""Framework scopes: the state that each job or hook gets for itself, such as a Django session or a Flask context.
+
+The worker calls application code through this module, and imports none of the modules behind it. Those never import
+their framework, and act only if the application uses it.
+
+- :func:`call`, :func:`call_async` and :func:`block` run application code in a new scope.
+- :func:`task_scope` surrounds all the calls of one attempt or hook on the event loop.
+- :func:`inner_scope` ends whatever a job leaves open inside the scopes of its middleware.
+- :func:`wait_s` and :func:`exclude_waits` keep the time that a scope waits for a connection out of timeouts.
+- :class:`ScopedLoopThreads` and :func:`close` belong to a worker's start and end.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from redrive.worker.scopes import django, django_reuse, flask
+
+task_scope = django.fresh_async_connections
+inner_scope = flask.popping_leftovers
+wait_s = django.session_wait_s
+exclude_waits = django.exclude_session_waits
+ScopedLoopThreads = django.FreshLoopThreads
+close = django_reuse.close_idle_connections
+
+
+def call(function: Callable[..., Any], *args: Any, thread_ends: bool = False) -> Any:
+    """Call a sync function in a new scope, off the event loop. Set ``thread_ends`` if the thread is not reused.
+
+    If the function returns an awaitable or a future, the caller must await the result to end the scope.
+    """
+    with django.fresh_connections(thread_ends=thread_ends):
+        return flask.FlaskScope().call(function, *args) if flask.has_context() else function(*args)
+
+
+def call_async(function: Callable[..., Any], *args: Any) -> Any:
+    """Return an awaitable that runs an async function in a new scope."""
+    return flask.FlaskScope().call_async(function, *args) if flask.has_context() else function(*args)
+
+
+@contextlib.contextmanager
+def block() -> Iterator[None]:
+    """Run a block of sync code in a new scope, in a thread that is not reused."""
+    with (
+        django.fresh_connections(thread_ends=True),
+        flask.FlaskScope().block() if flask.has_context() else contextlib.nullcontext(),
+    ):
+        yield
