@@ -37,6 +37,7 @@ from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import PreparedRequest, Sender
 from redrive.webhooks.signature_formats import OutgoingWebhook
+from redrive.worker import scopes
 from redrive.worker.outcomes import confirm_effect
 
 _log = logging.getLogger("redrive.webhooks")
@@ -335,7 +336,8 @@ class WebhookHandler:
             body,
         )
         timeout_s = destination.settings.timeouts.total
-        return await confirm_effect(partial(confirm, unconfirmed), timeout_s, _log, f"destination {lease.destination}")
+        call_confirm = partial(scopes.call_async, confirm, unconfirmed)
+        return await confirm_effect(call_confirm, timeout_s, _log, f"destination {lease.destination}")
 
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:

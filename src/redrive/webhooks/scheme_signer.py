@@ -24,6 +24,7 @@ from redrive.webhooks.signature_formats import (
     SignFunction,
     check_known,
 )
+from redrive.worker import scopes
 from redrive.worker.error_details import location_of, package_of
 from redrive.worker.outcomes import error_name
 
@@ -83,8 +84,10 @@ class SchemeSigner:
         timeout = asyncio.timeout(timeout_s)
         try:
             async with timeout:
-                is_async = inspect.iscoroutinefunction(function)
-                result = function(webhook) if is_async else await self._call_in_thread(name, function, webhook)
+                if inspect.iscoroutinefunction(function):
+                    result = scopes.call_async(function, webhook)
+                else:
+                    result = await self._call_in_thread(name, function, webhook)
                 headers = await result if inspect.isawaitable(result) else result
         except (Exception, SystemExit) as exc:
             if timeout.expired():
@@ -116,7 +119,9 @@ class SchemeSigner:
             for slots in (tenant_slots, self._function_slots[name]):
                 await slots.acquire()
                 held_slots.append(slots)
-            call = executor.start(partial(contextvars.copy_context().run, function, webhook))
+            call = executor.start(
+                partial(contextvars.copy_context().run, scopes.call, function, webhook, thread_ends=True)
+            )
         except BaseException:
             release()
             raise
