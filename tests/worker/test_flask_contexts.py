@@ -50,7 +50,7 @@ def shop(request, tmp_path):
 
     class Note(db.Model):
         id = db.Column(db.Integer, primary_key=True, autoincrement=False)
-        created_at = db.Column(db.DateTime, server_default="2001-01-01 00:00:00")
+        created_at = db.Column(db.DateTime, index=True, server_default="2001-01-01 00:00:00")
 
     @web.teardown_appcontext
     def record(error):
@@ -352,10 +352,11 @@ def test_sweep_function_has_its_own_context(shop, tmp_path):
         g.name = "sweep"
         connection.execute(sa.delete(shop.Note).where(shop.Note.id.in_(keys)))
 
-    policy = {"table": "note", "age": "created_at", "keep": "1d", "holds": False, "function": delete}
+    policy = {"table": "note", "age": "created_at", "keep": "1d", "tenant": False, "holds": False, "function": delete}
     with make_app(tmp_path, name="shop.db", cleanup={"notes": policy}) as app, shop.web.app_context():
         shop.insert(1)
         shop.session.commit()
+        app.sweeps.install()
         app.sweeps.run("notes")
         drain(app)
         assert (shop.teardowns, shop.rows()) == ([("sweep", None)], [])

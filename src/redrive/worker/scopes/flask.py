@@ -30,7 +30,8 @@ _log = logging.getLogger("redrive.jobs")
 
 def has_context() -> bool:
     """Return whether a Flask context is active."""
-    return "flask.globals" in sys.modules and _current("app_ctx") is not None
+    has_app_context = getattr(sys.modules.get("flask"), "has_app_context", None)  # another thread may be importing it
+    return has_app_context is not None and has_app_context() and _current("app_ctx") is not None
 
 
 def popping_leftovers() -> contextlib.AbstractContextManager[None]:
