@@ -7,6 +7,7 @@ import runpy
 import subprocess
 import sys
 import threading
+from importlib import import_module
 from types import SimpleNamespace
 
 import flask
@@ -32,7 +33,6 @@ from tests.support.engine_support import (
 
 from redrive import Permanent, Redrive, Unknown
 from redrive.testing import Sandbox
-from redrive.worker import scopes
 from redrive.worker.jobs import with_unknown
 
 pytestmark = pytest.mark.promise("job-flask-contexts")
@@ -240,7 +240,7 @@ def test_teardown_that_blocks_does_not_stop_other_jobs(app, shop, kind):
 
 
 def test_async_job_that_times_out_is_torn_down_with_the_cancellation(app, shop, monkeypatch):
-    monkeypatch.setattr(scopes.flask, "CANCEL_GRACE_S", DEADLINE_S)
+    monkeypatch.setattr(import_module("redrive.worker.scopes.flask"), "CANCEL_GRACE_S", DEADLINE_S)
 
     @app.handler("job", policy=ONCE, timeout=0.01)
     async def hang(ctx, payload):
@@ -272,7 +272,7 @@ def test_sync_job_that_times_out_keeps_its_session_until_it_returns(app, shop):
 
 
 def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkeypatch):
-    monkeypatch.setattr(scopes.flask, "CANCEL_GRACE_S", 0.05)
+    monkeypatch.setattr(import_module("redrive.worker.scopes.flask"), "CANCEL_GRACE_S", 0.05)
     resume = threading.Event()
 
     def transfer(task):

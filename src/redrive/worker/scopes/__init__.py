@@ -13,13 +13,19 @@ their framework, and act only if the application uses it.
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from redrive.worker.scopes import django, django_reuse, flask
+from redrive.process.deferred_import import DeferredModule
+from redrive.worker.scopes import django, django_reuse
+
+if TYPE_CHECKING:
+    from redrive.worker.scopes import flask
+else:
+    flask = DeferredModule("redrive.worker.scopes.flask")
 
 task_scope = django.fresh_async_connections
-inner_scope = flask.popping_leftovers
 wait_s = django.session_wait_s
 exclude_waits = django.exclude_session_waits
 ScopedLoopThreads = django.FreshLoopThreads
@@ -32,12 +38,12 @@ def call(function: Callable[..., Any], *args: Any, thread_ends: bool = False) ->
     If the function returns an awaitable or a future, the caller must await the result to end the scope.
     """
     with django.fresh_connections(thread_ends=thread_ends):
-        return flask.FlaskScope().call(function, *args) if flask.has_context() else function(*args)
+        return flask.FlaskScope().call(function, *args) if _is_in_flask() else function(*args)
 
 
 def call_async(function: Callable[..., Any], *args: Any) -> Any:
     """Return an awaitable that runs an async function in a new scope."""
-    return flask.FlaskScope().call_async(function, *args) if flask.has_context() else function(*args)
+    return flask.FlaskScope().call_async(function, *args) if _is_in_flask() else function(*args)
 
 
 @contextlib.contextmanager
@@ -45,6 +51,15 @@ def block() -> Iterator[None]:
     """Run a block of sync code in a new scope, in a thread that is not reused."""
     with (
         django.fresh_connections(thread_ends=True),
-        flask.FlaskScope().block() if flask.has_context() else contextlib.nullcontext(),
+        flask.FlaskScope().block() if _is_in_flask() else contextlib.nullcontext(),
     ):
         yield
+
+
+def inner_scope() -> contextlib.AbstractContextManager[None]:
+    """Return a context manager that ends the scopes that its block leaves open."""
+    return flask.LeftoverContexts() if _is_in_flask() else contextlib.nullcontext()
+
+
+def _is_in_flask() -> bool:
+    return "flask" in sys.modules and flask.has_context()

@@ -24,7 +24,6 @@ from redrive.worker.threads import Threads
 CANCEL_GRACE_S: Final = 1.0
 """Seconds that cancelled async code waits for its teardown, which then continues in the background."""
 _ROOT_URL_KEYS: Final = ("wsgi.url_scheme", "HTTP_HOST", "SERVER_NAME", "SERVER_PORT", "SCRIPT_NAME")
-_NO_CLEANUP: Final = contextlib.nullcontext()
 _log = logging.getLogger("redrive.jobs")
 
 
@@ -32,11 +31,6 @@ def has_context() -> bool:
     """Return whether a Flask context is active."""
     has_app_context = getattr(sys.modules.get("flask"), "has_app_context", None)  # another thread may be importing it
     return has_app_context is not None and has_app_context() and _current("app_ctx") is not None
-
-
-def popping_leftovers() -> contextlib.AbstractContextManager[None]:
-    """Pop the contexts that a block leaves on top of the active one, as a module may do when a job imports it."""
-    return _Leftovers() if has_context() else _NO_CLEANUP
 
 
 class FlaskScope:
@@ -72,7 +66,7 @@ class FlaskScope:
         tokens = []
         try:
             tokens = self._enter()
-            with _Leftovers():
+            with LeftoverContexts():
                 value = await await_nested(function(*args))
         except GeneratorExit:  # an abandoned coroutine is finalized among other variables, and cannot await
             raise
@@ -90,7 +84,7 @@ class FlaskScope:
         tokens = []
         try:
             tokens = self._enter()
-            with _Leftovers():
+            with LeftoverContexts():
                 yield
         except BaseException as exc:
             self._leave(tokens)
@@ -141,8 +135,8 @@ class FlaskScope:
         await asyncio.wait([finished], timeout=CANCEL_GRACE_S if is_cancelled else None)
 
 
-class _Leftovers:
-    """Pops the contexts that a block has pushed and not popped."""
+class LeftoverContexts:
+    """Pops the contexts that a block has pushed and not popped, as a module may do when a job imports it."""
 
     def __enter__(self) -> None:
         self._expected = {name: _current(name) for name in ("request_ctx", "app_ctx")}
