@@ -35,6 +35,10 @@ _SAME_AS_ENQUEUE = {
     **dict.fromkeys(("Redrive.enqueue_async **", "Producer.enqueue_async **"), "has the types of enqueue"),
     "JobSpec.tenant": "annotated with a descriptor that still returns str",
 }
+_OMITTED_TENANT = dict.fromkeys(
+    ("Redrive.recover tenant", "Client.recover tenant"),
+    "the default still selects every tenant, but is a sentinel so that an explicit None is noticed",
+)
 ON_PURPOSE: dict[str, str] = {
     **_SAME_AS_ENQUEUE,
     **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
@@ -51,8 +55,9 @@ ON_PURPOSE: dict[str, str] = {
 
 
 def allowed_changes(version: str) -> set[str]:
-    """Return the signatures that have changed on purpose since a build. 0.8.0 already has all of these changes."""
-    return set(_SAME_AS_ENQUEUE) if Version(version) < Version("0.8.0") else set()
+    """Return the signatures that have changed on purpose since a build."""
+    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT}
+    return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
 
 def current_library(library: str) -> str:
