@@ -80,6 +80,7 @@ AUDIT_DETAILS = {
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
     "sweep.erase sweep.erased": "`sweep archives` | The tenant, table, key columns and counts, but no key values",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
+    "sweep.extended": "`sweep POLICY:TIME` | The tenants, and the new end of the undo period",
     "sweep.policy_version": "`policy NAME@VERSION` | The restored sweep that withdrew the version. Null if reinstated",
     "tenant.erased tenant.erasure_started": "`tenant NAME` | The erased counts",
     "tenant.redacted": "`audit log` | The tenant, and a seal for each redacted entry",

@@ -15,6 +15,8 @@ CLEANUP: Final = "cleanup"
 """The handler that processes a sweep's partitions."""
 SWEEPS: Final = frozenset({SWEEP, CLEANUP})
 """Handlers that delete rows across all tenants, regardless of the job's tenant."""
+WITHHELD: Final = "redrive.withheld"
+"""The destination of the ``after_delete`` jobs that are enqueued on hold, because other rows have their values."""
 ALERT: Final = "redrive.alert"
 """The handler of the jobs that send alert notices. A background duty runs them, so no worker lists it."""
 ALERT_TENANT: Final = "redrive.alerts"

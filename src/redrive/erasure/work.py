@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import SWEEPS, runs_user_code
+from redrive.domain.handlers import SWEEPS, WITHHELD, runs_user_code
 from redrive.domain.identity import is_id
 from redrive.erasure.configuration import erase_unused_scope
 from redrive.erasure.state import ErasureState
@@ -97,6 +97,8 @@ def _stop(tx: Tx, now: int, erasure: ErasureState, deliveries: dict[int, _Tenant
         delivery = deliveries[state.seq]
         if not _AFTER_DELETE_KEY.fullmatch(delivery.key):
             unwanted.append(state)
+        elif state.disposition == Disposition.WAITING and delivery.destination == WITHHELD:
+            erasure.wait_for(f"withheld after_delete jobs of {delivery.handler}; resume or cancel any that are held")
         elif state.disposition <= Disposition.LEASED or delivery.open_dead_letter:
             erasure.wait_for(f"after_delete jobs of {delivery.handler} to run; replay or discard any that are dead")
     cancel(tx, now, unwanted, erasure.actor_name, _REASON)

@@ -160,6 +160,8 @@ class AfterDelete:
     """Columns whose values the job's payload contains. Defaults to the key of the swept table."""
     table: str | None = None
     """A table whose rows are deleted with the swept rows. Defaults to the swept table."""
+    check_reuse: bool | tuple[str, ...] = True
+    """Whether a job is held if another row has its values, or the only ``columns`` to compare."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, Self
+
+from redrive.domain.values import check_label
+from redrive.errors import InvalidInput
 
 Value = str | int
 Key = Value | tuple[Value, ...]
@@ -67,3 +71,11 @@ class ExpiredRowCounts(NamedTuple):
     def due(self) -> int:
         """All expired rows: deletable (``free``), under a legal hold, or blocked by related rows."""
         return self.free + self.held + self.blocked
+
+
+def ledger_tenant(tenant: str) -> str:
+    """Return a swept tenant's name on the ledger. A name that the ledger would reject is replaced by a hash."""
+    try:
+        return check_label(tenant, "tenant")
+    except InvalidInput:
+        return f"tenant-{hashlib.sha256(tenant.encode()).hexdigest()[:12]}"

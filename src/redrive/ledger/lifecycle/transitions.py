@@ -25,10 +25,18 @@ def record_transition(
 
 
 def record_transitions(
-    tx: Tx, now: int, deliveries: Iterable[tuple[int, int, int]], kind: str, actor: str, reason: str | None
+    tx: Tx,
+    now: int,
+    deliveries: Iterable[tuple[int, int, int]],
+    kind: str,
+    actor: str,
+    reason: str | None,
+    category: str | None = None,
 ) -> None:
     """Append the same entry to the history of several deliveries, given as (seq, generation, fence)."""
-    entries = [(seq, now, kind, generation, fence, None, str(actor), reason) for seq, generation, fence in deliveries]
+    entries = [
+        (seq, now, kind, generation, fence, category, str(actor), reason) for seq, generation, fence in deliveries
+    ]
     tx.many(sql("transition_insert"), entries)
 
 

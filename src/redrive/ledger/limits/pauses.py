@@ -239,6 +239,11 @@ def list_active(tx: Tx, now: int) -> tuple[PauseView, ...]:
     return tuple(pause for pause in _unsettled_pauses(tx) if pause.in_force(now))
 
 
+def paused_scopes(tx: Tx, now: int) -> set[Gate]:
+    """Return every paused scope, however many there are."""
+    return {gate_of(pause) for pause in map(build_view, tx.rows(sql("pause_list"), (2**62,))) if pause.in_force(now)}
+
+
 def load_active(tx: Tx, now: int) -> ActivePauses:
     """Load the active pauses and the credential scopes needed to match deliveries against them."""
     active_pauses = list_active(tx, now)
