@@ -90,3 +90,9 @@ def stored_rows(swept: Swept) -> list[str]:
         table = "redrive_archive_row" if db.dialect.name == "sqlite" else "redrive_archive_row_data"
         rows = map(repr, db.exec_driver_sql(f"SELECT * FROM {table}"))
         return [re.sub(r'"((?:[0-9A-F]{2})+)":', lambda name: bytes.fromhex(name[1]).decode(), row) for row in rows]
+
+
+def blocked(app: Redrive, code: str, tenant: str | None = None) -> list[int]:
+    """Return the deliveries behind each blocker with a code, or else the number in its summary."""
+    blockers = [blocker for blocker in app.insight.health(tenant=tenant).blockers if blocker.code == code]
+    return [blocker.waiting.count or int(re.findall(r"\d+", blocker.summary)[0]) for blocker in blockers]

@@ -255,6 +255,8 @@ def check_sweeps(cli: Operator) -> None:
     cli.fails(f"sweep cancel {SWEEP} --reason wait")
     cli(f"sweep resume {SWEEP}")
     cli.work()
+    cli.fails(f"sweep extend {SWEEP} --until 2020-01-01T00:00Z --reason review")
+    cli(f"sweep extend {SWEEP} --until 2035-01-01T00:00Z --reason review")
     cli(f"sweep restore {SWEEP} --reason mistake", yes=True)
     cli("sweep erase acme --table note --key id=1 --reason request", yes=True)
     cli.fails("ledger erase-tenant nobody --reason closed", yes=True)

@@ -26,6 +26,7 @@ from redrive.domain.worker_report import WorkerReport
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.metrics import parse_metrics
 from redrive.ledger.limits import gates
+from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_overdue
 from redrive.ledger.maintenance.refused_sweeps import record_check
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
@@ -102,14 +103,25 @@ def address_an_event_to_a_destination_that_does_not_subscribe(world):
     world.app.publish("order.lost", {}, tenant="acme", destination="crm")
 
 
-@case("sweep_refused", "warning", 0, None, None, clears=False)
-def refuse_a_sweep(world):
-    """Leave the cause fixed, so that the printed check passes."""
+def install_a_policy(world):
     with closing(sqlite3.connect("shop.db")) as shop:
         shop.execute("CREATE TABLE note (id INTEGER PRIMARY KEY, at TIMESTAMP)")
     policy = 'table = "note"\ntenant = false\nage = "at"\nkeep = "1y"\nholds = false\ndatabase = "sqlite:///shop.db"'
     Path("redrive.toml").write_text(f"[cleanup.notes]\n{policy}\n")
     ok("sweep", "install", *world.options)
+
+
+@case("erasure_overdue", "warning", 0, None, None, clears=False)
+def keep_expired_archives(world):
+    install_a_policy(world)
+    overdue = OverdueErasure("notes", "records", "destination notes", 20, world.app.ledger.estimate())
+    record_overdue(world.app.ledger, "notes", [("all", overdue)])
+
+
+@case("sweep_refused", "warning", 0, None, None, clears=False)
+def refuse_a_sweep(world):
+    """Leave the cause fixed, so that the printed check passes."""
+    install_a_policy(world)
     record_check(world.app.ledger, "notes", "the swept database has no table note")
 
 

@@ -2,7 +2,7 @@
 
 import threading
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from operator import attrgetter
 
 from tests.support.world import dump
@@ -253,6 +253,9 @@ def cases(world, tenant):
         "sweeps.confirm": [{"sweep": world.sweep, **REASON}],
         "sweeps.preview_restore": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
         "sweeps.restore": [{"sweep": world.sweep, "tenant": tenant.name, **REASON}],
+        "sweeps.extend": [
+            {"sweep": world.sweep, "tenant": tenant.name, "until": datetime.now(UTC) + timedelta(days=90), **REASON}
+        ],
         "sweeps.export": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
         "sweeps.preview_erase": [{"tenant": tenant.name}],
         "sweeps.erase": [{"tenant": tenant.name, "table": "note", "key": {"id": 1}, **REASON}],

@@ -81,6 +81,7 @@ COMMANDS = {
     "sweep erase": ["{name}", f"{{name}} {CONFIRM}"],
     "ledger erase-tenant": ["{name}", f"{{name}} {CONFIRM}"],
     "ledger erasures": ["", "{name}"],
+    "sweep extend": ["notes:2026-08-01T02:00Z --until 2035-01-01T00:00Z --reason review"],
     "sweep restore": ["notes:2026-08-01T02:00Z", f"notes:2026-08-01T02:00Z {CONFIRM}"],
     "sweep export": ["notes:2026-08-01T02:00Z"],
     "schedule run": ["{schedule}"],

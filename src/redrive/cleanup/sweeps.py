@@ -13,6 +13,7 @@ from typing import Any
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
 from redrive.cleanup.archives import archive_report
+from redrive.cleanup.archives.expiry import extend_undo_period
 from redrive.cleanup.archives.former_databases import find_abandoned_archives, forget_former_databases
 from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
@@ -54,11 +55,13 @@ from redrive.cleanup.setup.rehearsal import PolicyRehearsal, rehearse_policy
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
-from redrive.domain.units import SECOND
+from redrive.domain.units import SECOND, TEN_YEARS
 from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.overdue_erasures import record_overdue
 from redrive.ledger.maintenance.refused_sweeps import record_check
+from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 
 _log = logging.getLogger("redrive.cleanup")
@@ -170,6 +173,7 @@ class Sweeps:
             self._readiness.review_refused(map(self.policy, names), min_age_us=0)
             for name in set(forget) - set(self._policies):
                 record_check(self._ledger(), name, None)
+                record_overdue(self._ledger(), name, ())
         return names
 
     @operation(Role.ADMIN, "install cleanup policies")
@@ -504,6 +508,41 @@ class Sweeps:
         counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}
         self._audit("sweep.restored", sweep, reason, actor, json.dumps(scope | counts))
         return replace(report, stopped_partitions=stopped_count)
+
+    @operation(
+        Role.OPERATOR,
+        "extend undo periods",
+        endpoint=post("/sweeps/{sweep}/extend", "extend_sweep", idempotent_with="until"),
+    )
+    @translate_errors()
+    def extend(
+        self, sweep: str, *, until: datetime, reason: str, tenant: str | None = None, actor: str = "library"
+    ) -> SweepView:
+        """Extend the undo period of the records that a sweep has archived so far. Never shortens it. Safe to repeat.
+
+        Args:
+            sweep: ID of a sweep whose policy had ``archive``.
+            until: Timezone-aware time before which the records do not expire, up to ten years ahead.
+            reason: Reason to record in the audit log.
+            tenant: Extend it only for this tenant's rows. Defaults to the selected tenant, or else all tenants.
+            actor: Who extends the period.
+
+        Raises:
+            Conflict: The sweep has no archive, or it has been erased.
+        """
+        check_reason(reason)
+        until_at = utc_us(until, "until")
+        if not 0 < until_at - self._now() <= TEN_YEARS:
+            message = f"the undo period cannot end at {format_iso(until_at)}"
+            raise InvalidInput(message, param="until", hint="use a future time, at most ten years ahead")
+        _, target, tenants = self._archive_of(sweep, tenant, actor)
+        details = {"tenants": None if tenants is None else sorted(tenants), "until": format_iso(until_at)}
+        # The ledger may be another database. Write to it first, so that no extension lacks an audit entry.
+        self._audit("sweep.extended", sweep, reason, actor, json.dumps(details))
+        with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+            extend_undo_period(db, sweep, tenants, until_at)
+            archive_report.require_archive(db, sweep, tenants)  # a worker may have erased it meanwhile
+        return self.show(sweep)
 
     @operation(Role.ADMIN, "export sweep archives")
     @translate_errors()

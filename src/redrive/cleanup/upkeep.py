@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import cache, partial
 from typing import Final
@@ -15,9 +15,12 @@ import sqlalchemy as sa
 from redrive.cleanup.archives.archive_access import protect_archive
 from redrive.cleanup.archives.archive_migration import migrate_next
 from redrive.cleanup.archives.erasure import Eraser
+from redrive.cleanup.archives.expiry import ArchiveExpiry
+from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pauses
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.reports.overdue import find_overdue
 from redrive.cleanup.runs.history import delete_oldest_sweep
 from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
@@ -25,6 +28,7 @@ from redrive.cleanup.setup.readiness import Readiness
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.overdue_erasures import record_overdue
 
 WARNING_INTERVAL_S: Final = 600.0
 """Minimum interval between identical warnings."""
@@ -36,7 +40,15 @@ _log = logging.getLogger("redrive.cleanup")
 class SweepMaintenance:
     """Looks after the archives and outboxes of all policies, including those that were edited or removed."""
 
-    def __init__(self, known: KnownPolicies, queue: JobQueue, ledger: Callable[[], Ledger]) -> None:
+    def __init__(
+        self,
+        known: KnownPolicies,
+        queue: JobQueue,
+        ledger: Callable[[], Ledger],
+        scheduled_policies: Callable[[], Mapping[str, str]],
+    ) -> None:
+        """``scheduled_policies`` returns the policy of each sweep schedule, by the schedule's name."""
+        self._scheduled_policies = scheduled_policies
         self._known, self._queue, self._ledger = known, queue, ledger
         self._readiness = Readiness(known.targets, ledger)
         self._warned_at: dict[tuple[str, str], float] = {}
@@ -49,11 +61,18 @@ class SweepMaintenance:
         self._known.remember(filter(tables_for, self._known.configured.values()))
         self._readiness.review_refused(self._known.configured.values())
         policies = (*self._known.configured.values(), *self._known.removed().values())
-        active_policies = [policy for policy in policies if self._try_step(policy, self._is_needed)]
-        step, did_work = partial(self._step, cache(partial(Eraser, self._known))), False
+        installed = [policy for policy in policies if self._try_step(policy, self._is_needed)]
+        expire = partial(self._expire, cache(partial(Eraser, self._known)), stop)
+        active_policies, did_work = installed, False
         while active_policies and not stop.is_set():
-            active_policies = [policy for policy in active_policies if self._try_step(policy, step)]
+            active_policies = [
+                policy
+                for policy in active_policies
+                if self._try_step(policy, self._relay) or self._try_step(policy, expire)
+            ]
             did_work = did_work or bool(active_policies)
+        for policy in () if stop.is_set() else installed:
+            self._try_step(policy, self._report_overdue)
         for policy in self._known.configured.values():
             if policy.history_us and try_acquire_turn(self._ledger(), f"history of {policy.name}", HISTORY_INTERVAL_S):
                 while not stop.is_set() and self._try_step(policy, partial(delete_oldest_sweep, ledger=self._ledger())):
@@ -69,17 +88,34 @@ class SweepMaintenance:
             is_installed = are_installed(db)
         if is_installed:
             protect_archive(target)
+        else:
+            record_overdue(self._ledger(), policy.name, ())
         return is_installed
 
-    def _step(
-        self, eraser_for: Callable[[SweptDatabase], Eraser], target: SweptDatabase, policy: RetentionPolicy
+    def _relay(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
+        return migrate_next(target) or relay_next(target, policy, self._queue, self._ledger())
+
+    def _expire(
+        self,
+        eraser_for: Callable[[SweptDatabase], Eraser],
+        stop: threading.Event,
+        target: SweptDatabase,
+        policy: RetentionPolicy,
     ) -> bool:
-        """Enqueue one outbox entry's jobs, or else erase one expired archive batch. Return False if idle."""
-        return (
-            migrate_next(target)
-            or relay_next(target, [policy.name], self._queue)
-            or eraser_for(target).erase_next(policy)
-        )
+        return ArchiveExpiry(eraser_for(target), target, policy, partial(self._read_pauses, policy)).run(stop)
+
+    def _read_pauses(self, policy: RetentionPolicy) -> ExpiryPauses:
+        now, schedules = self._ledger().estimate(), self._scheduled_policies()
+        return self._ledger().peek_sync(lambda tx: read_expiry_pauses(tx, now, policy.name, schedules))
+
+    def _report_overdue(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
+        """Record the policy's overdue work for health reports, and return whether it has any."""
+        with target.read_transaction(statement_ms=policy.statement_timeout) as db:
+            by_tenant = list(find_overdue(db, policy.name, partial(self._read_pauses, policy)))
+        record_overdue(self._ledger(), policy.name, by_tenant)
+        for pause in {overdue.pause for _, overdue in by_tenant if overdue.pause}:
+            self._warn(policy, f"archives are not erased while {pause} is paused")
+        return bool(by_tenant)
 
     def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:

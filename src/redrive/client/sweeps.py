@@ -26,6 +26,7 @@ class RemoteSweeps(RemoteService):
     confirm = remote(Sweeps.confirm)
     cancel = remote(Sweeps.cancel)
     resume = remote(Sweeps.resume)
+    extend = remote(Sweeps.extend)
     preview_erase = remote(Sweeps.preview_erase)
     erase = remote(Sweeps.erase)
     preview_restore = remote(Sweeps.preview_restore)

@@ -22,6 +22,7 @@ _TITLES: Final = {
     BlockerCode.UNSENT: "{} has been missing events that were addressed to it",
     BlockerCode.SWEEP_REFUSED: "{} has been unable to sweep",
     BlockerCode.PAUSED: "{} has been paused",
+    BlockerCode.ERASURE_OVERDUE: "{} has had data overdue for erasure",
     BlockerCode.NOT_CONSUMED: "{} has had replayed messages waiting for a consumer",
     BlockerCode.OVERLOAD: "{} has been overloaded",
     BlockerCode.CONCURRENCY: "{} has been at its concurrency limit",

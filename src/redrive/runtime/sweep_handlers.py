@@ -73,7 +73,7 @@ class CleanupPolicies(ReportsWrongTypes):
             self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        self.upkeep = SweepMaintenance(self.known, jobs, lambda: app.ledger).run
+        self.upkeep = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies).run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
 
     def add(self, policies: Mapping[str, Any]) -> None:
@@ -116,6 +116,11 @@ class CleanupPolicies(ReportsWrongTypes):
             return "waiting"
         # A delivery that has just finished was still running when its partition was read.
         return "running" if disposition in ("leased", "delivered", "no_op") else disposition
+
+    def _scheduled_policies(self) -> dict[str, str]:
+        """Return the policy of each sweep schedule, by the schedule's name."""
+        schedules = self._app.known_schedules.items()
+        return {name: schedule.payload.get("policy", "") for name, schedule in schedules if schedule.handler == SWEEP}
 
     def _sweep_interval_us(self, policy: str) -> int | None:
         """Return the interval between a policy's scheduled sweeps in microseconds, or None if it has no schedule."""

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import Part
-from redrive.cleanup.archive_storage.archive_keys import ANY_KEY, cell_position, search_key
+from redrive.cleanup.archive_storage.archive_keys import ANY_KEY, cell_position, index_name, search_key
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.archive_storage.archive_store import (
     StoredPart,
@@ -109,6 +109,15 @@ class ArchiveIndex:
         return changed_count
 
 
+def archived_keys(db: Connection, archived: ArchivedTable, columns: Sequence[str], keys: Sequence[Row]) -> list[Row]:
+    """Return the distinct values of the visible deleted rows that have the same search key as one of ``keys``."""
+    values: list[Row] = []
+    for names in archived.possible_names(list(columns)) if archived.layouts else ():
+        candidates = _select_candidates(db, archived, names, keys).subquery()
+        values += map(load_row, db.scalars(sa.select(candidates.c.key).distinct()))
+    return values
+
+
 def _select_candidates(
     db: Connection, archived: ArchivedTable, columns: Sequence[str], keys: Sequence[Row]
 ) -> sa.Select[Any]:
@@ -119,7 +128,10 @@ def _select_candidates(
     )
     element = elements.table_valued("value").c.value
     search_keys = sa.select(search_key(dialect, {name: element.op("->>")(n) for n, name in enumerate(columns)}))
-    if dialect == "postgres":
+    if dialect == "postgres" and index_name(columns) not in archived.view_columns:
+        # IS TRUE makes PostgreSQL hash the keys. With ANY, a scan would compare each row with each key.
+        is_candidate: sa.ColumnElement[bool] = archived.key(columns).in_(search_keys).is_(sa.true())
+    elif dialect == "postgres":
         is_candidate = archived.key(columns) == sa.any_(sa.func.array(search_keys.scalar_subquery()))
     else:
         is_candidate = archived.key(columns).in_(search_keys.union_all(sa.select(sa.literal_column(ANY_KEY))))

@@ -7,7 +7,8 @@ them. Each job's idempotency key is stored with it, which makes repeating a rela
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -17,18 +18,84 @@ from redrive.cleanup.database.archive_tables import NO_INLINE_JOBS, OUTBOX, OUTB
 from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import AfterDelete
 
+_CHECKED: Final = " after a reuse check"
+"""Follows the handler of an entry that has lookups, so that releases before 0.9.0, which ignore them, skip it."""
+WRITTEN_AT: Final = sa.cast(OUTBOX.c.payloads["written_at"].as_string(), sa.BigInteger)
+"""When an entry was written. NULL if a release before 0.9.0 wrote it."""
 
-def add(db: Connection, origin: Mapping[str, str], job: AfterDelete, parts: Iterable[Part]) -> None:
-    """Write one job for each deleted row of its table in ``parts``. ``origin`` has the policy, sweep and tenant."""
-    for part in parts:
-        if not (part.rows and part.layout.deleted and part.layout.table == job.table):
-            continue
-        entry_id = secrets.token_hex(16)
-        payloads = {
-            f"{origin['sweep']}/{entry_id}/{number}": {name: document[name] for name in job.columns}
-            for number, document in enumerate(map(part.layout.document, part.rows), 1)
-        }
-        entry = {"id": entry_id, **origin, **NO_INLINE_JOBS, "jobs": len(payloads), "due_at": own_time(db)}
-        db.execute(sa.insert(OUTBOX), entry)
-        jobs = {"entry": entry_id, "handler": job.handler, "payloads": payloads}
-        db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
+
+class ReuseLookup(NamedTuple):
+    """Columns in which another row may have a job's values. The order of the fields is a stored format."""
+
+    table: str
+    columns: tuple[str, ...]
+    fields: tuple[str | None, ...]
+    """For each column, the payload's field with its value, or None for the job's tenant."""
+    is_key: bool
+
+    def __str__(self) -> str:
+        return f"{self.table}({', '.join(self.columns)})"
+
+
+class OutboxEntry(NamedTuple):
+    """The jobs of one handler for some rows of a batch."""
+
+    id: str
+    policy: str
+    sweep: str
+    tenant: str
+    handler: str
+    payloads: dict[str, dict[str, Any]]
+    """By the job's idempotency key."""
+    lookups: tuple[ReuseLookup, ...]
+
+    @property
+    def fields(self) -> frozenset[str]:
+        """The names in each payload."""
+        return frozenset(next(iter(self.payloads.values()), ()))
+
+    @property
+    def kind(self) -> tuple[object, ...]:
+        """Equal for the entries whose jobs can be checked together."""
+        return self.policy, self.handler, self.fields, self.lookups
+
+
+def add(
+    db: Connection, origin: Mapping[str, str], job: AfterDelete, part: Part, lookups: Sequence[ReuseLookup]
+) -> OutboxEntry:
+    """Write one job for each row of ``part``. ``origin`` has the policy, sweep and tenant."""
+    entry_id, now = secrets.token_hex(16), own_time(db)
+    payloads = {
+        f"{origin['sweep']}/{entry_id}/{number}": {name: document[name] for name in job.columns}
+        for number, document in enumerate(map(part.layout.document, part.rows), 1)
+    }
+    entry = {"id": entry_id, **origin, **NO_INLINE_JOBS, "jobs": len(payloads), "due_at": now}
+    db.execute(sa.insert(OUTBOX), {**entry, "payloads": {"written_at": now, "lookups": lookups}})
+    jobs = {"entry": entry_id, "handler": job.handler + (_CHECKED if lookups else ""), "payloads": payloads}
+    db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
+    return OutboxEntry(id=entry_id, **origin, handler=job.handler, payloads=payloads, lookups=tuple(lookups))
+
+
+def has_handler(handlers: Collection[str]) -> sa.ColumnElement[bool]:
+    """Test whether a row of ``OUTBOX`` has jobs for one of ``handlers``."""
+    handler = sa.select(OUTBOX_PAYLOAD.c.handler).where(OUTBOX_PAYLOAD.c.entry == OUTBOX.c.id).scalar_subquery()
+    return handler.in_([name + suffix for name in handlers for suffix in ("", _CHECKED)])
+
+
+def read(db: Connection, header: sa.Row[Any]) -> OutboxEntry:
+    """Load the jobs of a row of ``OUTBOX``."""
+    jobs = db.execute(sa.select(OUTBOX_PAYLOAD).where(OUTBOX_PAYLOAD.c.entry == header.id)).one()
+    lookups = tuple(
+        ReuseLookup(table, tuple(columns), tuple(fields), is_key)
+        for table, columns, fields, is_key in header.payloads.get("lookups", ())
+    )
+    handler = jobs.handler.removesuffix(_CHECKED)
+    return OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
+
+
+def group_by_kind(entries: Sequence[OutboxEntry]) -> list[list[OutboxEntry]]:
+    """Group the entries whose jobs can be checked together."""
+    groups: dict[object, list[OutboxEntry]] = {}
+    for entry in entries:
+        groups.setdefault(entry.kind, []).append(entry)
+    return list(groups.values())

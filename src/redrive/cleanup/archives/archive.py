@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import itertools
 import secrets
-from collections.abc import Callable, Sequence
-from dataclasses import asdict, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -33,6 +33,7 @@ from redrive.cleanup.archive_storage.archive_store import (
 )
 from redrive.cleanup.archives.archive_access import can_protect, prepare_batch
 from redrive.cleanup.archives.archive_originals import changeable_tables, revert_changes
+from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_tables import ARCHIVE
@@ -49,6 +50,7 @@ class _CopyPlan(NamedTuple):
     """The facts about a schema that all batches of a policy share."""
 
     jobs: list[AfterDelete]
+    planners: dict[str, ReusePlanner]
     changeable_tables: dict[str, Sequence[str]]
     inherited_tables: set[str]
     can_protect: bool
@@ -137,7 +139,10 @@ class Archiver:
         if self._policy.archive_us is None:
             copies = StoredBatch(self._db, self.id)
             for job in self._plan.jobs:
-                outbox.add(self._db, self._origin, job, copies.chunks())
+                for part in copies.chunks():
+                    if part.layout.table == job.table:
+                        lookups = self._plan.planners[part.layout.table].plan(job.columns, part.layout.link)
+                        outbox.add(self._db, self._origin, job, part, lookups)
             copies.discard()
             return
         if keys := self._plan.changeable_tables:
@@ -145,7 +150,7 @@ class Archiver:
             revert_changes(self._db, self._graph, keys, StoredBatch(self._db, self.id), originals)
             originals.discard()
         expires_at = own_time(self._db) + self._policy.archive_us
-        jobs = [asdict(job) for job in self._plan.jobs] or None
+        jobs = [{"handler": job.handler, "columns": job.columns, "table": job.table} for job in self._plan.jobs] or None
         batch = {"id": self.id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
 
@@ -267,10 +272,11 @@ def _plan_copies(db: Connection, graph: Graph) -> _CopyPlan:
     catalog = SchemaCatalog(db)
     jobs = resolve_jobs(catalog, graph)
     if graph.policy.archive_us is None:
-        return _CopyPlan(jobs, {}, set(), can_protect(db))
+        planners = {job.table: ReusePlanner.read(catalog, graph, job.table) for job in jobs if job.table}
+        return _CopyPlan(jobs, planners, {}, set(), can_protect(db))
     tables = {*(node.table for node in graph.deletion_order), *(link.table for link in graph.nullified)}
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
-    return _CopyPlan(jobs, changeable_tables(catalog, graph), inherited_tables, can_protect(db))
+    return _CopyPlan(jobs, {}, changeable_tables(catalog, graph), inherited_tables, can_protect(db))
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
@@ -287,6 +293,14 @@ def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
                 raise ConfigError(message, param="after_delete", hint="correct after_delete.columns")
         jobs.append(replace(job, table=table, columns=job.columns or policy.key_columns))
     return jobs
+
+
+def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.ReuseLookup]:
+    """Yield the lookups of a policy's jobs in columns other than keys, which may lack an index."""
+    for job in resolve_jobs(catalog, graph):
+        for lookup in ReusePlanner.read(catalog, graph, job.table or graph.root.table).plan(job.columns):
+            if not lookup.is_key and (job.check_reuse is True or lookup.fields[0] in (job.check_reuse or ())):
+                yield lookup
 
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_storage.archive_format import Layout
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.archive_storage.archive_store import StoredPart
+from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy
@@ -41,6 +42,8 @@ class ArchiveGraph:
     """The archives of the batch's tables, and of the tables that refer to them or own them."""
     keys: dict[str, tuple[str, ...]]
     """The key of each of the batch's tables that still exists."""
+    planners: dict[str, ReusePlanner]
+    """A planner for each of those tables."""
 
 
 def resolve_archive(
@@ -125,6 +128,7 @@ def _resolve_live(
         guards=graph.guards,
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
+        planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
@@ -146,6 +150,7 @@ def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
         guards=list(dict.fromkeys([*live.guards, *recorded.guards])),
         archives=recorded.archives | live.archives,
         keys=live.keys,
+        planners=live.planners,
     )
 
 
@@ -221,6 +226,7 @@ class _DroppedTables:
             guards=[replace(guard, table=self._names[guard.table]) for guard in guards],
             archives={table: read_archive(self._catalog, table) for table in owners},
             keys={},
+            planners={},
         )
 
     def _nodes(self, layout: Layout) -> Iterator[Node]:

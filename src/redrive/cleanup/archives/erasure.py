@@ -5,10 +5,9 @@ As in a batch, safety depends on the order of statements: acquire the guard, eva
 
 from __future__ import annotations
 
-import logging
 import time
-from collections.abc import Collection
-from typing import Any, Final, NamedTuple
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -18,18 +17,11 @@ from redrive.cleanup.archive_storage.archive_format import Part, RecordKey, use_
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, paginate_rows, read_entries, read_rows
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, resolve_archive
 from redrive.cleanup.archives.archive_holds import find_held, reachable
-from redrive.cleanup.archives.claims import claim, next_due
 from redrive.cleanup.archives.expiring_batch import ExpiringBatch
 from redrive.cleanup.archives.known_policies import KnownPolicies
-from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.tables import own_time
-from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
+from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.selection.target import SCHEMA_CACHE_TTL_S, SweptDatabase
-from redrive.domain.units import HOUR
-
-RECHECK_US: Final = HOUR
-"""The interval at which held records are examined again."""
-_log = logging.getLogger("redrive.cleanup")
 
 
 class ErasedRecords(NamedTuple):
@@ -39,8 +31,8 @@ class ErasedRecords(NamedTuple):
     held: set[RecordKey]
     needed: set[RecordKey]
     """The records that stay because another archived record refers to them."""
-    withheld_jobs: int = 0
-    """The number of ``after_delete`` jobs that were dropped because their row's key was reused."""
+    jobs: Sequence[outbox.OutboxEntry] = ()
+    """The ``after_delete`` jobs of the erased records."""
 
 
 class Eraser:
@@ -53,21 +45,6 @@ class Eraser:
         self._known, self._target = known, target
         self._graphs: dict[tuple[str, ...], ArchiveGraph] = {}
         self._graphs_expire_at = 0.0
-
-    def erase_next(self, policy: RetentionPolicy) -> bool:
-        """Erase the unprotected records of one of a policy's expired batches. Returns whether there was a batch."""
-        with self._target.read_transaction() as db:
-            if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
-                return False
-        # The claim commits separately, so that a batch that keeps failing does not stay first in line.
-        with self._target.write_transaction() as db:
-            claimed = claim(db, ARCHIVE, [policy.name])
-        if claimed is None:
-            return False
-        with self._target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
-            if header := db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).first():
-                self.erase(db, header, due_at=own_time(db) + RECHECK_US)
-        return True
 
     def erase(
         self, db: Connection, header: sa.Row[Any], records: Collection[RecordKey] | None = None, **changes: Any
@@ -85,15 +62,13 @@ class Eraser:
         if remaining:
             remaining = reachable(remaining, batch.internal_references())
         erased = selected - remaining
-        withheld_jobs = sum(_add_jobs(db, batch, AfterDelete(**job), erased) for job in header.after_delete or ())
-        if withheld_jobs:
-            _log.warning(
-                "%s: withheld %d after_delete jobs, because newer rows have their keys", header.sweep, withheld_jobs
-            )
+        jobs = [
+            entry for job in header.after_delete or () for entry in _add_jobs(db, batch, AfterDelete(**job), erased)
+        ]
         if erased:
             changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
         batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
-        return ErasedRecords(erased, selected & held, selected - erased - held, withheld_jobs)
+        return ErasedRecords(erased, selected & held, selected - erased - held, jobs)
 
     def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
         """Return a batch's held records, without locking or changing anything."""
@@ -115,15 +90,14 @@ class Eraser:
         return ExpiringBatch(db, header, stored, self._graphs[key])
 
 
-def _add_jobs(db: Connection, batch: ExpiringBatch, job: AfterDelete, records: set[RecordKey]) -> int:
-    """Write a job for each row of some records to the outbox, and return the number of withheld jobs."""
-    origin, withheld_count = {name: getattr(batch.header, name) for name in ("policy", "sweep", "tenant")}, 0
+def _add_jobs(
+    db: Connection, batch: ExpiringBatch, job: AfterDelete, records: set[RecordKey]
+) -> Iterator[outbox.OutboxEntry]:
+    """Write a job for each row of some records to the outbox."""
+    origin = {name: getattr(batch.header, name) for name in ("policy", "sweep", "tenant")}
     for part in batch.stored.parts:
         if records and part.layout.deleted and part.layout.table == job.table:
             entries = {number: entry for number, entry in read_entries(db, part).items() if entry.key in records}
-            reused = batch.rows_with_reused_keys(part, job).intersection(entries)
-            withheld_count += len(reused)
-            for page in paginate_rows({number: entry for number, entry in entries.items() if number not in reused}):
-                rows = list(read_rows(db, part, page).values())
-                outbox.add(db, origin, job, [Part(part.position, part.layout, rows, part.source)])
-    return withheld_count
+            for page in paginate_rows(entries):
+                rows = Part(part.position, part.layout, list(read_rows(db, part, page).values()), part.source)
+                yield outbox.add(db, origin, job, rows, batch.reuse_lookups(part, job))

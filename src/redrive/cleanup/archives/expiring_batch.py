@@ -19,6 +19,7 @@ from redrive.cleanup.archive_storage.archive_format import ROW_NUMBER, RecordKey
 from redrive.cleanup.archive_storage.archive_index import ArchiveIndex, RowLocation, text_key
 from redrive.cleanup.archive_storage.archive_relation import PART_ID, layout_types, part_relation
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPart, read_entries
+from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
 from redrive.cleanup.catalog.archived_references import has_archived_referrer
 from redrive.cleanup.catalog.graph import Node, Protection
@@ -225,36 +226,17 @@ class ExpiringBatch:
 
     # Jobs
 
-    def rows_with_reused_keys(self, part: StoredPart, job: AfterDelete) -> set[int]:
-        """Return the numbers of the rows whose job would name a newer row, which has their key or their record's."""
-        numbers: set[int] = set()
+    def reuse_lookups(self, part: StoredPart, job: AfterDelete) -> list[ReuseLookup]:
+        """Return the lookups for a part's jobs, under every name that their columns may have now."""
+        lookups: list[ReuseLookup] = []
         for relation in self._relations:
-            if relation.part == part:
-                numbers |= self._numbers(relation, self._is_reused(relation, job.columns))
-            elif not relation.part.layout.link and set(part.layout.link) & set(job.columns):
-                records = self._records(relation, self._is_reused(relation, relation.part.layout.columns))
-                numbers |= {number for number, entry in read_entries(self._db, part).items() if entry.key in records}
-        return numbers
-
-    def _is_reused(self, relation: _Relation, payload: Collection[str]) -> Test:
-        """Test whether a live or more recently archived row has a row's key, and one of its ``payload`` values."""
-        table, rows = relation.node.table, relation.rows
-        if not (key := self._resolved.keys.get(table)):
-            return sa.false()
-        columns = [name for name, archived in relation.archived_names.items() if archived in payload]
-
-        def shares_payload(other: FromClause) -> Test:
-            if set(key) & set(columns) or len(columns) < len(set(payload)):
-                return sa.true()
-            return sa.or_(*(sa.cast(other.c[name], sa.Text) == sa.cast(rows.c[name], sa.Text) for name in columns))
-
-        live, is_later = self._graph.table(table).alias(), _is_in_batch(ARCHIVE.c.number > self.header.number)
-        return sa.or_(
-            any_row(live, *(live.c[name] == rows.c[name] for name in key), shares_payload(live)),
-            self._resolved.archives[table].any_row(
-                live, {name: rows.c[name] for name in key}, lambda other: is_later(other) & shares_payload(other)
-            ),
-        )
+            if relation.part.id == part.id and (planner := self._resolved.planners.get(relation.node.table)):
+                live, names = self._resolved.archives[planner.table].columns, relation.archived_names
+                lookups += planner.plan(job.columns, part.layout.link, names)
+                for column in sorted(live.keys() - names.keys()):
+                    for (name,) in part.layout.possible_names([column], live):
+                        lookups += planner.plan(job.columns, part.layout.link, names | {column: name})
+        return list(dict.fromkeys(lookups))
 
 
 def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:

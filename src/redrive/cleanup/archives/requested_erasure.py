@@ -16,10 +16,12 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import RecordKey
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, check_migrated
+from redrive.cleanup.archive_storage.outbox import group_by_kind
 from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.former_databases import find_abandoned_archives
 from redrive.cleanup.archives.key_search import KeySearch
 from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.reuse_check import find_withheld
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.identifiers import uuid_notations
 from redrive.cleanup.policies.scope import ALL_ROWS
@@ -57,7 +59,7 @@ class ArchiveErasureReport(Record):
     sweeps: tuple[SweepErasure, ...]
     """The counts for each sweep that has selected records."""
     withheld_jobs: int
-    """Number of ``after_delete`` jobs that were not created, because a live row now has the same key."""
+    """Number of ``after_delete`` jobs whose values another row has. Workers enqueue such jobs on hold."""
     unsearched_tables: tuple[str, ...]
     """The tenant's archived tables that may mention the key, because no known reference leads to all of their rows."""
     shared_policies: tuple[str, ...]
@@ -164,7 +166,15 @@ class ArchiveErasure:
         with target.read_transaction(snapshot=True) if preview else target.write_transaction(**timeouts) as db:
             if (batch := db.execute(query if preview else query.with_for_update()).first()) is None:
                 return 0
-            counts = (_preview_batch if preview else _erase_batch)(db, eraser, batch, records)
+            if preview:
+                counts = _preview_batch(db, eraser, batch, records)
+            else:
+                result = eraser.erase(db, batch, records)
+                counts = Counter(erased=len(result.erased), held=len(result.held), referenced=len(result.needed))
+        # A tenant's erasure does not report this count, and waits for the jobs instead.
+        for entries in () if preview or self._is_customer else group_by_kind(result.jobs):
+            with self.reporting_problems():
+                counts["withheld_jobs"] += len(find_withheld(target, policy, entries))
         self._counts.setdefault(batch.sweep, Counter()).update(counts)
         return counts["erased"]
 
@@ -193,13 +203,3 @@ def _preview_batch(db: Connection, eraser: Eraser, batch: Any, records: Collecti
     selected = set(StoredBatch(db, batch.id).records if records is None else records)
     held = selected & eraser.held_records(db, batch)
     return Counter(erased=len(selected - held), held=len(held))
-
-
-def _erase_batch(db: Connection, eraser: Eraser, batch: Any, records: Collection[RecordKey] | None) -> Counter[str]:
-    result = eraser.erase(db, batch, records)
-    return Counter(
-        erased=len(result.erased),
-        held=len(result.held),
-        referenced=len(result.needed),
-        withheld_jobs=result.withheld_jobs,
-    )

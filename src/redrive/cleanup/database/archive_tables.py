@@ -88,7 +88,7 @@ OUTBOX: Final = Table(
     Column("tenant", Text, nullable=False),
     Column("handler", Text, nullable=False),
     Column("jobs", Integer, nullable=False),
-    Column("payloads", JSON, nullable=False),
+    Column("payloads", JSON, nullable=False),  # no row's values, except in 0.6.0: see archive_storage/outbox.py
     Column("due_at", BigInteger, nullable=False),  # the next attempt to relay it
     Index("redrive_outbox_due", "policy", "due_at"),
     Index("redrive_outbox_tenant", "tenant"),

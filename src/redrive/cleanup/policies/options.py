@@ -279,7 +279,12 @@ def _read_after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
     if any(_has_options(job, "table") and not _has_options(job, "columns") for job in jobs):
         raise InvalidInput("after_delete needs columns if it names a table", param=option, hint=hint)
     readers: dict[str, Reader] = {"handler": check_slug, "columns": _read_identifiers, "table": _read_identifier}
-    return tuple(AfterDelete(**_read_options(job, readers, option)) for job in jobs)
+    readers["check_reuse"] = lambda value, name: value if isinstance(value, bool) else _read_identifiers(value, name)
+    parsed = tuple(AfterDelete(**_read_options(job, readers, option)) for job in jobs)
+    if any(isinstance(job.check_reuse, tuple) and not set(job.check_reuse) <= set(job.columns) for job in parsed):
+        message = "check_reuse names a column that is not among the job's columns"
+        raise InvalidInput(message, param=option, hint="use true, false, or some of the names in columns")
+    return parsed
 
 
 def _read_rate(raw: object, option: str) -> Rate:

@@ -6,7 +6,6 @@ has one set of partitions even if several processes admit it or one of them cras
 
 from __future__ import annotations
 
-import hashlib
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -21,6 +20,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.runs.confirmation import supersede_earlier
 from redrive.cleanup.runs.history import check_within_history
 from redrive.cleanup.runs.positions import erase_earlier
@@ -32,7 +32,6 @@ from redrive.domain.gates import FOREVER
 from redrive.domain.handlers import CLEANUP
 from redrive.domain.schedule import format_due_time
 from redrive.domain.units import MINUTE
-from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.times import format_span
 
@@ -70,11 +69,8 @@ class SweepPartition:
 
     @cached_property
     def label(self) -> str:
-        """The tenant name for the partition's job. A name that the ledger would reject is replaced by a hash."""
-        try:
-            return check_label(self.tenant, "tenant")
-        except InvalidInput:
-            return f"tenant-{hashlib.sha256(self.tenant.encode()).hexdigest()[:12]}"
+        """The tenant name for the partition's job."""
+        return ledger_tenant(self.tenant)
 
     @cached_property
     def id(self) -> bytes:

@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
-from typing import Any, NamedTuple
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.claims import claim, next_due
+from redrive.cleanup.archives.reuse_check import find_withheld
 from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
-from redrive.cleanup.runs.admission import SweepPartition
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.selection.target import SweptDatabase
-from redrive.errors import RedriveError
+from redrive.domain.delivery import AcceptResult, HoldReason, NewDelivery
+from redrive.domain.handlers import WITHHELD
+from redrive.domain.units import TEN_YEARS
+from redrive.errors import Conflict, InvalidInput, RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.transitions import record_transitions
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
+from redrive.ledger.tables.history import BY_OPERATOR
+from redrive.ledger.tx import Tx
 
+MAX_ENTRIES: Final = 100
+MAX_JOBS: Final = 5000
+"""Entries are relayed together up to these limits, so that many small tenants share one reuse check."""
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -28,36 +45,80 @@ class JobQueue(NamedTuple):
     """Enqueues prepared jobs idempotently."""
 
 
-def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue) -> bool:
-    """Enqueue the jobs of one outbox entry whose handler is registered. Returns whether there was such an entry.
+def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, ledger: Ledger) -> bool:
+    """Enqueue the jobs of some outbox entries whose handler is registered. Returns whether there was such an entry.
 
-    A job that the ledger would reject stays in the outbox, without delaying the others.
+    A job whose values belong to another row is enqueued on hold. A job that cannot be checked, or that the ledger would
+    reject, stays in the outbox without delaying the others.
     """
-    handler = sa.select(OUTBOX_PAYLOAD.c.handler).where(OUTBOX_PAYLOAD.c.entry == OUTBOX.c.id).scalar_subquery()
-    runnable = handler.in_(list(queue.handlers()))
-    with target.read_transaction() as db:
-        if db.scalar(next_due(db, OUTBOX, policies, runnable)) is None:
-            return False
-    with target.write_transaction() as db:
-        entry = claim(db, OUTBOX, policies, runnable)
-        if entry is None:
-            return False
-        is_entry = OUTBOX_PAYLOAD.c.entry == entry.id
-        contents = db.execute(sa.select(OUTBOX_PAYLOAD).where(is_entry)).one()
-    tenant = SweepPartition(entry.policy, entry.sweep, 0, 0, entry.tenant).label
-    jobs, rejected, problem = [], {}, ""
-    for key, payload in contents.payloads.items():
+    groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers())), None
+    for entries in groups:
         try:
-            jobs.append(queue.prepare(contents.handler, payload, key, tenant))
+            withheld = find_withheld(target, policy, entries)
+        except (sa.exc.DBAPIError, RedriveError) as exc:
+            error = exc
+            continue
+        for entry in entries:
+            try:
+                _relay(target, entry, withheld, queue, ledger)
+            except (Conflict, InvalidInput) as exc:
+                error = exc
+        for reason, count in Counter(withheld.values()).items():
+            message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
+            _log.warning(message, policy.name, count, entries[0].handler, reason)
+    if error is not None:
+        raise error
+    return bool(groups)
+
+
+def _claim_entries(target: SweptDatabase, policy: str, handlers: Collection[str]) -> list[outbox.OutboxEntry]:
+    is_runnable, entries = outbox.has_handler(handlers), list[outbox.OutboxEntry]()
+    with target.read_transaction() as db:
+        if db.scalar(next_due(db, OUTBOX, [policy], is_runnable)) is None:
+            return []
+    with target.write_transaction() as db:
+        while len(entries) < MAX_ENTRIES and sum(len(entry.payloads) for entry in entries) < MAX_JOBS:
+            if (header := claim(db, OUTBOX, [policy], is_runnable)) is None:
+                break
+            entries.append(outbox.read(db, header))
+    return entries
+
+
+def _relay(
+    target: SweptDatabase, entry: outbox.OutboxEntry, withheld: Mapping[str, str], queue: JobQueue, ledger: Ledger
+) -> None:
+    jobs, held_jobs, rejected, problem = [], [], {}, ""
+    for key, payload in entry.payloads.items():
+        try:
+            job = queue.prepare(entry.handler, payload, key, ledger_tenant(entry.tenant))
         except RedriveError as exc:
             rejected[key], problem = payload, exc.message
+            continue
+        if key in withheld:
+            # If the job expired, a replay of its handler's dead letters would run it.
+            job = job._replace(destination=WITHHELD, policy=replace(job.policy, max_age=TEN_YEARS))
+            held_jobs.append((job, withheld[key]))
+        else:
+            jobs.append(job)
+    if held_jobs:
+        ledger.transact_sync(partial(_enqueue_held, ledger, held_jobs))
     if jobs:
         queue.accept(jobs)
     with target.write_transaction() as db:
         if rejected:
             _log.warning("%s: %d after_delete jobs stay in the outbox: %s", entry.sweep, len(rejected), problem)
             db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(jobs=len(rejected)))
-            db.execute(sa.update(OUTBOX_PAYLOAD).where(is_entry).values(payloads=rejected))
+            db.execute(sa.update(OUTBOX_PAYLOAD).where(OUTBOX_PAYLOAD.c.entry == entry.id).values(payloads=rejected))
         else:
             db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
-    return True
+
+
+def _enqueue_held(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, str]], tx: Tx, now: int) -> None:
+    """Enqueue jobs on hold, each with the reason in its history. A job that exists already is left as it is."""
+    results = ledger.accept_own(tx, now, [job._replace(hold=HoldReason.OPERATOR) for job, _ in jobs])
+    created = defaultdict(list)
+    for result, (_, reason) in zip(results, jobs, strict=True):
+        if result.decided is AcceptResult.CREATED:
+            created[reason].append((result.seq, 0, 0))
+    for reason, deliveries in created.items():
+        record_transitions(tx, now, deliveries, "held", SYSTEM_ACTOR, reason, BY_OPERATOR)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
+import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archives.archive import resolve_jobs, row_key_of
+from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups, row_key_of
 from redrive.cleanup.archives.archive_access import find_access_problems
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -20,6 +22,8 @@ from redrive.cleanup.restores.restore_rehearsal import restore_privileges, resto
 from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
+
+_SMALL_TABLE_ROWS: Final = 10_000
 
 
 def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
@@ -37,7 +41,18 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     problems += find_access_problems(db, graph)
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
-    return [PolicyFinding(policy.name, *problem) for problem in problems]
+    return [*(PolicyFinding(policy.name, *problem) for problem in problems), *_unindexed_lookups(catalog, graph)]
+
+
+def _unindexed_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[PolicyFinding]:
+    """Warn of the large tables that the reuse check may scan. Jobs wait if a scan exceeds ``statement_timeout``."""
+    for lookup in reuse_lookups(catalog, graph):
+        if not catalog.has_index(lookup.table, lookup.columns):
+            later_rows = sa.select(1).select_from(graph.table(lookup.table)).offset(_SMALL_TABLE_ROWS).limit(1)
+            if catalog.db.scalar(later_rows):
+                message = f"checking after_delete jobs for reused values may scan {lookup}, which has no index"
+                hint = f"create an index on {lookup}, or list only the other columns in the job's check_reuse"
+                yield PolicyFinding(graph.policy.name, False, message, hint)
 
 
 def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:

@@ -13,6 +13,7 @@ from sqlalchemy import Connection, Table
 from redrive.cleanup.archive_storage.archive_format import FORMAT_MARKER, Layout
 from redrive.cleanup.archive_storage.archive_keys import cell_text, index_name, indexed_columns, quote_text, stored_key
 from redrive.cleanup.archive_storage.archive_store import stores_tags
+from redrive.cleanup.archives.archive import reuse_lookups
 from redrive.cleanup.archives.archive_access import access_fragments, source_tables
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -27,6 +28,7 @@ from redrive.cleanup.database.archive_tables import (
 )
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import RECEIPT, compose, dialect_of, statement
+from redrive.errors import ConfigError
 
 _VIEWS: Final = (ARCHIVE_ROW, OUTBOX_PAYLOAD, ARCHIVE_PART)
 """The tables that are views on PostgreSQL, in the order of their removal. Their storage has the suffix ``_data``."""
@@ -161,11 +163,14 @@ class ArchiveDdl:
             yield self._render("protect_archive")
 
     def _searched_columns(self, graphs: Collection[Graph]) -> Iterator[Collection[str]]:
-        """Yield the keys of the tables that are or were archived, and their columns in links to other tables."""
+        """Yield the keys of the tables that are or were archived, and their columns in links and in jobs."""
         catalog = SchemaCatalog(self._db)
         archiving = [graph for graph in graphs if graph.policy.archive_us is not None]
         tables = {node.table for graph in archiving for node in graph.nodes}
         yield from (graph.key for graph in archiving)
+        for graph in archiving:
+            with suppress(ConfigError):  # the policy's check reports it
+                yield from (lookup.columns for lookup in reuse_lookups(catalog, graph))
         layouts = self._db.scalars(sa.select(ARCHIVE_PART.c.layout).distinct()) if self._ddl.exists(ARCHIVE) else ()
         for layout in map(Layout.loads, layouts):
             if layout.deleted:

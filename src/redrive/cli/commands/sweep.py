@@ -15,6 +15,7 @@ import typer
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import (
     Sweep,
+    Tenant,
     explain_policy_name,
     export,
     print_archive,
@@ -326,6 +327,30 @@ def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | No
     return EXIT_UNCONFIRMED if view.awaits_confirmation else 0
 
 
+def extend(
+    session: CliSession,
+    sweep: Sweep,
+    until: Annotated[
+        str, typer.Option("--until", help="Timestamp before which the archived rows do not expire", metavar="TIME")
+    ],
+    reason: Reason,
+    tenant: Tenant = None,
+) -> int | None:
+    """Extend the undo period of a sweep's archived rows. Never shortens it.
+
+    Example: redrive sweep extend notes:2026-08-21T02:00Z --until 2027-06-01T00:00Z --reason "under review"
+    """
+    check_reason(reason)
+    describe_change(f"keep the archive of {sweep} until {until}")
+    view = _sweeps(session).extend(
+        sweep, until=read_instant(until, "until"), reason=reason, tenant=tenant, actor=session.actor
+    )
+    _print_summary(session, view)
+    if view.ended_at is None and view.cancelled_at is None:
+        session.out.warn("the sweep is unfinished; repeat this command for the rows that it archives from now on")
+    return 0
+
+
 def _print_summary(session: CliSession, view: SweepView) -> None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
@@ -387,5 +412,6 @@ command(group, "verify")(verify)
 command(group, "cancel", settings=("actor",), changes=True)(cancel)
 command(group, "resume", settings=("actor",), changes=True)(resume)
 command(group, "restore", settings=("actor",), changes=True)(restore)
+command(group, "extend", settings=("actor",), changes=True)(extend)
 command(group, "erase", settings=("actor",), changes=True)(erase)
 command(group, "export", settings=("actor",))(export)

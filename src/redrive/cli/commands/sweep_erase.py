@@ -81,7 +81,8 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         f"{verb} {plural(report.erased, 'archived record')} of tenant {report.tenant}; {report.remaining:,} must stay"
     )
     if report.withheld_jobs:
-        output.warn(f"withheld {plural(report.withheld_jobs, 'after_delete job')}, because live rows reuse the keys")
+        jobs = plural(report.withheld_jobs, "after_delete job")
+        output.warn(f"{jobs} will be held, because other rows have their values; see: redrive status")
     if report.unsearched_tables:
         output.warn(
             f"not fully searched, because no known reference leads there: {', '.join(report.unsearched_tables)}; "

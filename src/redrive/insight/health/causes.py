@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Breaker, Gate, GateKind
-from redrive.domain.handlers import ALERT, WEBHOOK, is_http_job
+from redrive.domain.handlers import ALERT, WEBHOOK, WITHHELD, is_http_job
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import MINUTE, SECOND
 from redrive.domain.watch import StallReason
@@ -131,7 +131,10 @@ class CauseFinder:
                 causes.append(self.of_lost_wakeup(scope, f"deliveries of handler {group.handler}", group.at))
             if group.condition == WaitCondition.HELD:
                 scope = CauseScope("tenant", group.tenant, group.tenant)
-                causes.append(Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group)))
+                describe, detail = (wording.withheld, WITHHELD) if group.destination == WITHHELD else (wording.held, "")
+                causes.append(
+                    Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(describe, group), detail=detail)
+                )
             causes += self._of_workers(group, is_stopped=any(map(self._stops_work, causes)))
             if group.is_due and all(cause.code in _LIMITS for cause in causes):
                 causes = self._of_delay(group, causes)

@@ -30,6 +30,7 @@ from redrive.insight.health.causes import (
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.lifecycle import unreachable
+from redrive.ledger.maintenance.overdue_erasures import list_overdue
 from redrive.ledger.maintenance.refused_sweeps import list_refusals
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
@@ -91,6 +92,7 @@ def survey_health(
         if sources.has_unsent_events:
             survey.add_unsent_events()
         survey.add_refused_sweeps()
+        survey.add_overdue_erasures()
         survey.add_unreachable_batches()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
@@ -310,6 +312,15 @@ class _Survey:
         for refusal in list_refusals(self._tx, self._now) if self._tenant is None else ():
             scope, describe = CauseScope("policy", refusal.policy), partial(wording.refused_sweep, refusal)
             self.blockers.add(Cause(BlockerCode.SWEEP_REFUSED, WARNING, scope, refusal.since_at, describe), NONE)
+
+    def add_overdue_erasures(self) -> None:
+        """Add the overdue archives and ``after_delete`` jobs, as a worker last counted them."""
+        for overdue in list_overdue(self._tx, self._now, self._tenant):
+            scope = CauseScope("policy", overdue.policy, self._tenant)
+            describe = partial(wording.overdue_erasure, overdue, is_confined=self._tenant is not None)
+            detail = "paused" if overdue.pause else overdue.kind
+            cause = Cause(BlockerCode.ERASURE_OVERDUE, WARNING, scope, overdue.since_at, describe, detail=detail)
+            self.blockers.add(cause, NONE)
 
     def add_unreachable_batches(self) -> None:
         """Add the batches whose callbacks no worker will enqueue."""

@@ -19,6 +19,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import is_erasure_pause
+from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
 from redrive.ledger.maintenance.refused_sweeps import RefusedSweep
 from redrive.ledger.records import Count, PauseView, format_whole_seconds
 from redrive.ledger.statements import sql
@@ -217,6 +218,14 @@ def held(group: BacklogGroup) -> Wording:
     )
 
 
+def withheld(group: BacklogGroup) -> Wording:
+    return Wording(
+        f"after_delete jobs{of_tenant(group.tenant)} are withheld, because other rows have their values",
+        "running one may delete a file that is in use; review them, and cancel or resume each one",
+        f"redrive delivery list --held --destination {group.destination} --tenant {shlex.quote(group.tenant)}",
+    )
+
+
 def disabled(destination: UnusableDestination, now: int) -> Wording:
     if destination.is_removed:
         return Wording("the destination was removed", "a running worker will cancel its deliveries")
@@ -272,6 +281,19 @@ def refused_sweep(refusal: RefusedSweep) -> Wording:
     summary = f"cleanup policy {refusal.policy} could not sweep when it was last tried: {refusal.problem}"
     remedy = "after the fix, a running worker or the next sweep clears this warning; see how to fix it"
     return Wording(summary, remedy, f"redrive sweep check {shlex.quote(refusal.policy)}")
+
+
+def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
+    subject, policy = f"cleanup policy {overdue.policy} has", shlex.quote(overdue.policy)
+    summary = f"{subject} {plural(overdue.size, 'archived record')} overdue for erasure"
+    remedy, command = "read the workers' warnings, and check the policies", "redrive sweep check"
+    if overdue.kind == "jobs":
+        summary = f"{subject} {plural(overdue.size, 'after_delete job')} that no worker could check and enqueue"
+    elif overdue.pause:
+        summary += f", because {'expiry' if is_confined else overdue.pause} is paused"
+        remedy = "they are erased when the pause ends; to keep them, first place holds or extend their sweeps"
+        command = f"redrive sweep list {policy}"
+    return Wording(summary, _ASK_OPERATOR) if is_confined else Wording(summary, remedy, command)
 
 
 def dead_letters(count: Count, tenant: str | None) -> Wording:

@@ -1,0 +1,72 @@
+"""Plan the lookups that show whether the values of an ``after_delete`` job belong to another row again.
+
+The deleting transaction only stores the plan. The relay runs it later without locks: see ``reuse_check.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import sqlalchemy as sa
+
+from redrive.cleanup.archive_storage.outbox import ReuseLookup
+from redrive.cleanup.catalog.graph import Graph, TableLink
+from redrive.cleanup.catalog.references import SchemaCatalog
+
+
+@dataclass(frozen=True)
+class ReusePlanner:
+    """The roles of the columns of one table from which a policy deletes."""
+
+    table: str
+    key: tuple[str, ...]
+    tenant: str | None
+    references: frozenset[str]
+    text_columns: frozenset[str]
+    parents: tuple[TableLink, ...]
+    """The links to the rows with which this table's rows are deleted."""
+
+    @classmethod
+    def read(cls, catalog: SchemaCatalog, graph: Graph, table: str) -> Self:
+        """Describe one of the graph's tables."""
+        parents = tuple(node.path[-1] for node in graph.nodes if node.path and node.table == table)
+        links = [*parents, *graph.owner_links, *(graph.tenant.links if graph.tenant else ())]
+        references = {name for link in links if link.table == table for name in link.columns}
+        return cls(
+            table=table,
+            key=graph.policy.key_columns if table == graph.root.table else catalog.primary_key(table),
+            tenant=graph.tenant.column if graph.tenant and not graph.tenant.links else None,
+            references=frozenset(references.union(*(key.columns for key in catalog.of(table)))),
+            text_columns=frozenset(name for name, kind in graph.types[table].items() if isinstance(kind, sa.String)),
+            parents=parents,
+        )
+
+    def plan(
+        self, payload: Collection[str], link: Sequence[str] = (), archived_names: Mapping[str, str] | None = None
+    ) -> list[ReuseLookup]:
+        """Return the lookups for jobs with the fields ``payload``.
+
+        ``link`` has the columns that refer to the rows' deleted parent. ``archived_names`` has the name that each of
+        the table's present columns had at the deletion.
+        """
+        names = {name: name for name in payload} if archived_names is None else archived_names
+        fields = {column: field for column, field in names.items() if field in payload}
+        lookups = list(self._key_lookup(self.table, self.key, self.key, fields))
+        covered = {column for lookup in lookups for column in lookup.columns}
+        if len(self.key) > 1 and set(fields) != set(self.key):
+            covered -= self.text_columns  # a path can name the same file under another tenant or version
+        for parent in self.parents:
+            if [names.get(column, column) for column in parent.columns] == list(link):
+                lookups += self._key_lookup(parent.parent, parent.referred, parent.columns, fields)
+        ignored = {*covered, *self.references, self.tenant}
+        lookups += (ReuseLookup(self.table, (name,), (fields[name],), False) for name in fields if name not in ignored)
+        return lookups
+
+    def _key_lookup(
+        self, table: str, key: tuple[str, ...], own_columns: tuple[str, ...], fields: Mapping[str, str]
+    ) -> Iterator[ReuseLookup]:
+        """Yield the lookup of a deleted row's key, if the payload and the job's tenant supply all of it."""
+        if fields.keys() & own_columns and set(own_columns) <= {*fields, self.tenant}:
+            yield ReuseLookup(table, key, tuple(map(fields.get, own_columns)), True)

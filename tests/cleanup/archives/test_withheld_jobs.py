@@ -1,0 +1,230 @@
+"""An ``after_delete`` job whose values belong to another row waits for an operator."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.archive_support import ARCHIVED, add_lines, add_notes, blocked, end_undo_period, run_sweep, upkeep
+from tests.support.swept_support import HOLDS, POLICY, Swept
+
+from redrive import Redrive
+from redrive.cleanup.policies.options import parse_policies
+from redrive.domain.units import DAY
+from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import DeliveryFilter
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-after-delete")]
+JOB = {"handler": "remove", "columns": ["path"]}
+FILES = {**ARCHIVED, "after_delete": JOB}
+PLAIN = {**POLICY, "holds": HOLDS}
+
+
+def add_files(swept: Swept, count: int = 2) -> None:
+    swept.make()
+    add_notes(swept, *range(1, count + 1))
+    swept.do("ALTER TABLE note ADD path TEXT", "UPDATE note SET path = 'f' || id")
+
+
+def upload_again(swept: Swept, *numbers: int, at: str = "2999-01-01") -> None:
+    swept.do(
+        *(f"INSERT INTO note (id, tenant, at, path) VALUES ({100 + n}, 'zenith', '{at}', 'f{n}')" for n in numbers)
+    )
+
+
+def record_jobs(app: Redrive, handler: str = "remove") -> list[Any]:
+    """Return a list that receives the first value of each job that runs."""
+    values = []
+    app.handler(handler)(lambda context, payload: values.append(next(iter(payload.values()))))
+    return values
+
+
+def expire(swept: Swept, app: Redrive) -> None:
+    end_undo_period(swept)
+    app.run(burst=True)
+
+
+def withheld(app: Redrive) -> list[str]:
+    return [view.id for view in app.operations.search(DeliveryFilter(held=True, destination="redrive.withheld")).items]
+
+
+def test_job_of_a_reused_path_is_reported_and_runs_only_when_released(swept: Swept, caplog: Any) -> None:
+    swept.ledger = swept.url
+    add_files(swept, 6)
+    with swept.app(notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        upload_again(swept, 1, 2, 3, 4, 5)
+        caplog.clear()
+        expire(swept, app)
+        assert removed == ["f6"]
+        assert [blocked(app, "held", tenant) for tenant in (None, "acme", "zenith")] == [[5], [5], []]
+        assert [record.levelname for record in caplog.records if record.name == "redrive.cleanup"] == ["WARNING"]
+        assert not app.operations.verify().problems
+        app.resume(withheld(app)[0], reason="checked")
+        app.run(burst=True)
+        assert (len(removed), blocked(app, "held")) == (2, [4])
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_withheld_job_outlasts_its_max_age_a_recovery_and_a_repeated_relay(swept: Swept, monkeypatch: Any) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    offset_us = 0
+    with swept.app(lambda: time.time_ns() // 1000 + offset_us, notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        swept.do("CREATE TRIGGER fail BEFORE DELETE ON redrive_outbox BEGIN SELECT RAISE(ABORT, 'crash'); END")
+        expire(swept, app)
+        swept.do("DROP TRIGGER fail", "DELETE FROM note")
+        offset_us = 365 * DAY
+        expire(swept, app)
+        app.recover(handler="remove", reason="incident")
+        app.run(burst=True)
+        assert (removed, len(withheld(app)), swept.count("redrive_outbox")) == (["f2"], 1, 0)
+
+
+@pytest.mark.parametrize("policy", [PLAIN, ARCHIVED], ids=["immediate", "archived"])
+def test_only_values_that_name_something_withhold_a_job(swept: Swept, policy: dict[str, Any]) -> None:
+    add_files(swept, 10)
+    upload_again(swept, 1)
+    add_lines(swept, *range(1, 11), 101, columns=", path TEXT")
+    is_postgres = swept.url.startswith("postgres")
+    swept.do(
+        "CREATE TABLE folder (id INTEGER PRIMARY KEY)",
+        "INSERT INTO folder VALUES (1)",
+        *(f"ALTER TABLE note ADD {column}" for column in ("bucket TEXT", "size INTEGER", "thumb TEXT", "meta JSON")),
+        "ALTER TABLE note ADD folder INTEGER REFERENCES folder (id)",
+        f"ALTER TABLE note ADD digest {'BYTEA' if is_postgres else 'BLOB'}",
+        f"UPDATE note SET digest = CAST(path AS {'BYTEA' if is_postgres else 'BLOB'})",
+        f"UPDATE note SET meta = {'json_build_array' if is_postgres else 'json_array'}(path)",
+        "UPDATE note SET tenant = 'acme', bucket = 'eu', size = 7, folder = 1",
+        "UPDATE note SET thumb = 't' WHERE id IN (2, 101)",
+        "UPDATE line SET path = (SELECT path FROM note WHERE id = line.note)",
+    )
+    cases = {
+        "key": ({"columns": ["id", "path"]}, 1),
+        "tenant": ({"columns": ["tenant", "path"]}, 1),
+        "references": ({"columns": ["tenant", "folder"]}, 0),
+        "attributes": ({"columns": ["bucket", "size", "at", "path"]}, 1),
+        "two-files": ({"columns": ["path", "thumb"]}, 2),
+        "shared-by-all": ({"columns": ["id", "bucket"]}, 10),
+        "binary": ({"columns": ["digest"]}, 1),
+        "json": ({"columns": ["meta"]}, 1),
+        "child": ({"columns": ["note", "path"], "table": "line"}, 1),
+        "chosen": ({"columns": ["path", "thumb"], "check_reuse": ["thumb"]}, 1),
+        "opted-out": ({"columns": ["path"], "check_reuse": False}, 0),
+    }
+    jobs = [{"handler": name, **job} for name, (job, _) in cases.items()]
+    with swept.app(notes={**policy, "after_delete": jobs}) as app:
+        runs = {name: record_jobs(app, name) for name in cases}
+        run_sweep(app)
+        expire(swept, app)
+        expected = {name: count for name, (_, count) in cases.items()}
+        assert {name: 10 - len(values) for name, values in runs.items()} == expected
+        assert len(withheld(app)) == sum(expected.values())
+
+
+@pytest.mark.parametrize("archive", ["indexed", "unindexed"])
+def test_file_of_a_restorable_row_stays_until_that_row_expires(swept: Swept, archive: str, monkeypatch: Any) -> None:
+    if archive == "unindexed":  # as 0.8.0 installed it
+        monkeypatch.setattr("redrive.cleanup.setup.archive_ddl.reuse_lookups", lambda *args: ())
+    add_files(swept)
+    upload_again(swept, 1, at="2021-01-01")
+    with swept.app(notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        assert app.sweeps.erase("acme", reason="request").withheld_jobs == 1
+        app.run(burst=True)
+        assert removed == ["f2"]
+        expire(swept, app)
+        assert removed == ["f2", "f1"]
+
+
+def test_check_follows_a_renamed_column_after_the_policy_is_removed(swept: Swept) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    with swept.app(notes=FILES) as app:
+        run_sweep(app)
+    swept.do("ALTER TABLE note RENAME COLUMN path TO location")
+    with Redrive(swept.ledger) as app:
+        removed = record_jobs(app)
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == (["f2"], 1)
+
+
+def test_key_is_compared_within_its_tenant(swept: Swept) -> None:
+    swept.do(f"CREATE TABLE note (id INTEGER, tenant INTEGER, at {swept.time}, PRIMARY KEY (tenant, id))")
+    add_notes(swept, 1, 2, tenant="7")
+    job = {"handler": "remove", "columns": ["id"]}
+    with swept.app(notes={**ARCHIVED, "holds": False, "key": ["tenant", "id"], "after_delete": job}) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        add_notes(swept, 1, tenant="7")
+        add_notes(swept, 2, tenant="8")
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == ([2], 1)
+
+
+def test_batches_of_several_tenants_share_one_search_of_the_table(swept: Swept) -> None:
+    add_files(swept, 30)
+    swept.do("UPDATE note SET tenant = 't' || (id / 10)")
+    statements = []
+
+    def record(db: Any, cursor: Any, statement: str, *args: Any) -> None:
+        statements.append(statement)
+
+    with swept.app(notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        sa.event.listen(sa.Engine, "before_cursor_execute", record)
+        try:
+            expire(swept, app)
+        finally:
+            sa.event.remove(sa.Engine, "before_cursor_execute", record)
+    assert (len(removed), sum('"note"."path"' in statement for statement in statements)) == (30, 1)
+
+
+def test_jobs_that_cannot_be_checked_wait_and_are_reported(swept_postgres: Swept, monkeypatch: Any) -> None:
+    swept = swept_postgres
+    monkeypatch.setattr("redrive.cleanup.reports.overdue.GRACE_US", 0)
+    add_files(swept)
+    with swept.app(notes={**PLAIN, "after_delete": JOB}) as app:
+        run_sweep(app)
+        removed = record_jobs(app)
+        with swept.engine.begin() as db:
+            db.exec_driver_sql("LOCK note")
+            upkeep(app)
+        assert blocked(app, "erasure_overdue") == [2]
+        upload_again(swept, 1)
+        expire(swept, app)
+        assert (removed, blocked(app, "erasure_overdue")) == (["f2"], [])
+
+
+def test_tenant_erasure_waits_for_a_decision_on_another_tenants_file(swept: Swept) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    with swept.app(notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        app.erase_tenant("acme", reason="closed", wait=0)
+        app.run(burst=True)
+        assert app.erase_tenant("acme", reason="closed", wait=0).waiting_for
+        app.cancel(*withheld(app), reason="in use")
+        assert (app.erase_tenant("acme", reason="closed", wait=0).state, removed) == ("done", ["f2"])
+
+
+def test_check_warns_of_a_large_table_without_an_index(swept: Swept, monkeypatch: Any) -> None:
+    monkeypatch.setattr("redrive.cleanup.setup.archive_check._SMALL_TABLE_ROWS", 1)
+    add_files(swept)
+    with swept.app(notes=FILES) as app:
+        before = set(app.sweeps.check())
+        swept.do("CREATE INDEX note_path ON note (path)")
+        assert [finding.stops for finding in before - set(app.sweeps.check())] == [False]
+
+
+def test_opting_out_keeps_the_policy_version_and_rejects_unknown_columns() -> None:
+    def parse(**options: Any) -> tuple[str, str]:
+        policy = parse_policies({"notes": {**FILES, "after_delete": JOB | options}})["notes"]
+        return policy.version, policy.subject
+
+    assert parse(check_reuse=False) == parse()
+    for invalid in (["pth"], "false", [], 0):
+        with pytest.raises(InvalidInput):
+            parse(check_reuse=invalid)
