@@ -139,6 +139,7 @@ def test_older_worker_obeys_holds_and_references_after_the_installation(
     swept: Swept, released: Released, request: pytest.FixtureRequest
 ) -> None:
     """It cannot search for references, and so deletes no upload. On SQLite, it cannot erase or restore either."""
+    swept.do("UPDATE note SET body = 'referral' WHERE id = 1")  # a shared value would withhold the other job
     swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
     released(swept, "install(); sweep(1)", WITH_JOBS, uploads=UPLOADS)
     url, is_postgres, payloads = worker_url(swept, request), swept.engine.name == "postgresql", []
