@@ -84,6 +84,18 @@ def test_withheld_job_outlasts_its_max_age_a_recovery_and_a_repeated_relay(swept
         assert (removed, len(withheld(app)), swept.count("redrive_outbox")) == (["f2"], 1, 0)
 
 
+def test_path_that_is_reused_while_the_task_is_paused_keeps_its_file(swept: Swept) -> None:
+    add_files(swept)
+    with swept.app(notes=FILES) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        app.pause(handler="remove", reason="storage is down")
+        expire(swept, app)
+        upload_again(swept, 1)
+        app.resume(handler="remove", reason="storage is back")
+        app.run(burst=True)
+        assert (removed, len(withheld(app))) == (["f2"], 1)
+
+
 @pytest.mark.parametrize("policy", [PLAIN, ARCHIVED], ids=["immediate", "archived"])
 def test_only_values_that_name_something_withhold_a_job(swept: Swept, policy: dict[str, Any]) -> None:
     add_files(swept, 10)

@@ -19,12 +19,13 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.delivery import AcceptResult, HoldReason, NewDelivery
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WITHHELD
 from redrive.domain.units import TEN_YEARS
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.transitions import record_transitions
-from redrive.ledger.limits.pauses import SYSTEM_ACTOR
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR, paused_scopes
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tx import Tx
 
@@ -51,7 +52,7 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
     A job whose values belong to another row is enqueued on hold. A job that cannot be checked, or that the ledger would
     reject, stays in the outbox without delaying the others.
     """
-    groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers())), None
+    groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers(), ledger)), None
     for entries in groups:
         try:
             withheld = find_withheld(target, policy, entries)
@@ -71,11 +72,16 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
     return bool(groups)
 
 
-def _claim_entries(target: SweptDatabase, policy: str, handlers: Collection[str]) -> list[outbox.OutboxEntry]:
-    is_runnable, entries = outbox.has_handler(handlers), list[outbox.OutboxEntry]()
+def _claim_entries(
+    target: SweptDatabase, policy: str, handlers: Collection[str], ledger: Ledger
+) -> list[outbox.OutboxEntry]:
+    """Claim due entries. Those of a paused handler stay, because their check would be stale when the pause ends."""
     with target.read_transaction() as db:
-        if db.scalar(next_due(db, OUTBOX, [policy], is_runnable)) is None:
+        if db.scalar(next_due(db, OUTBOX, [policy], outbox.has_handler(handlers))) is None:
             return []
+    paused = ledger.peek_sync(partial(paused_scopes, now=ledger.estimate()))
+    is_runnable = outbox.has_handler([name for name in handlers if Gate(GateKind.HANDLER, name) not in paused])
+    entries: list[outbox.OutboxEntry] = []
     with target.write_transaction() as db:
         while len(entries) < MAX_ENTRIES and sum(len(entry.payloads) for entry in entries) < MAX_JOBS:
             if (header := claim(db, OUTBOX, [policy], is_runnable)) is None:

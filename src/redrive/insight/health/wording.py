@@ -288,7 +288,8 @@ def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
     summary = f"{subject} {plural(overdue.size, 'archived record')} overdue for erasure"
     remedy, command = "read the workers' warnings, and check the policies", "redrive sweep check"
     if overdue.kind == "jobs":
-        summary = f"{subject} {plural(overdue.size, 'after_delete job')} that no worker could check and enqueue"
+        summary = f"{subject} {plural(overdue.size, 'after_delete job')} waiting to be enqueued"
+        remedy = f"resume their task if it is paused; otherwise {remedy}"
     elif overdue.pause:
         summary += f", because {'expiry' if is_confined else overdue.pause} is paused"
         remedy = "they are erased when the pause ends; to keep them, first place holds or extend their sweeps"
