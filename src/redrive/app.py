@@ -94,6 +94,8 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         worker: Worker settings, such as concurrency and lease duration.
         max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
         address_policy: SSRF policy for webhooks. By default, only public HTTPS on port 443 is allowed.
+        endpoint_address_policy: SSRF policy for customers' endpoints. By default they inherit ``address_policy``, but
+            cannot reach the private address and port of an internal destination.
         retention: When workers delete finished deliveries, such as ``{"delivered": "90d"}``. By default nothing is
             deleted, unless ``redrive init`` stored periods in the ledger.
         limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"acme": {"rate":
@@ -130,6 +132,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         worker: WorkerSettings | None = None,
         max_payload_bytes: int = MIB,
         address_policy: AddressPolicy | None = None,
+        endpoint_address_policy: AddressPolicy | None = None,
         retention: RetentionRules | Mapping[str, Any] | None = None,
         limits: Mapping[Gate, Limit] | Mapping[str, Any] | None = None,
         schedules: Mapping[str, Schedule] | Mapping[str, Any] | None = None,
@@ -170,6 +173,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         self._address_policy: AddressPolicy | None = None
         if address_policy is not None:
             self.address_policy = address_policy
+        self.endpoint_address_policy = endpoint_address_policy
         self.check_schemas = check_schemas
         self._schema_catalog: DestinationCache | None = None
         self._cleanup_policies: CleanupPolicies | None = None
@@ -267,11 +271,24 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         self._address_policy = allowed
 
     @property
+    def endpoint_address_policy(self) -> AddressPolicy | None:
+        """The SSRF policy of customers' endpoints, or None if they inherit :attr:`address_policy`."""
+        return self._endpoint_address_policy
+
+    @endpoint_address_policy.setter
+    def endpoint_address_policy(self, allowed: AddressPolicy | None) -> None:
+        if allowed is not None:
+            from redrive.webhooks.guard import AddressPolicy
+
+            require_type(allowed, AddressPolicy, "endpoint_address_policy")
+        self._endpoint_address_policy = allowed
+
+    @property
     def destinations(self) -> Destinations:
         """The registry of webhook destinations."""
         from redrive.webhooks.destinations import Destinations
 
-        return Destinations(self.ledger, self.address_policy, self.signing)
+        return Destinations(self.ledger, self.address_policy, self.signing, self.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
@@ -285,6 +302,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
                 self.signing,
                 self.endpoint_template,
                 lambda event: self._event_request([event], None),
+                self.endpoint_address_policy,
             )
 
         return Endpoints(read_config, tenant)

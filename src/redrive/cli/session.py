@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from redrive.cli.binding import bind
 from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
-from redrive.config.settings import Settings, load
+from redrive.config.settings import ADDRESS_SETTINGS, Settings, load
 from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
 from redrive.domain.units import UnitWarning
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
 """Set by ``manage.py redrive`` for itself and its children: the ``--app`` that it adds, a space, and its command."""
-_ADDRESS_SETTINGS: Final = ("allowed_private", "allowed_ports", "allow_http")
 
 
 class CliSession:
@@ -119,13 +118,14 @@ class CliSession:
         from redrive.app import Redrive
         from redrive.runtime.task_defaults import store_error_messages_by_default
 
-        needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESS_SETTINGS)))
+        needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *ADDRESS_SETTINGS)))
         has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
         if settings.app is not None and (needs_app or has_default_retention):
             app, self._is_app_imported = self.load_app(settings.app), True
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
             app.address_policy = settings.addresses(app.address_policy)
+            app.endpoint_address_policy = settings.endpoint_addresses(app.endpoint_address_policy)
             if settings.is_set("retention"):
                 app.retention = settings.retention
             elif has_default_retention and app.has_explicit_retention:
@@ -156,6 +156,7 @@ class CliSession:
                 worker=settings.worker(),
                 max_payload_bytes=settings.max_payload,
                 address_policy=settings.addresses(),
+                endpoint_address_policy=settings.endpoint_addresses(),
                 retention=settings.retention,
                 limits=settings.limits,
                 schedules=settings.schedules,

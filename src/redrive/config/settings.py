@@ -59,6 +59,8 @@ FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
 MAX_FILE_BYTES: Final = 4 * MIB
 """Enough for a table of limits for each of 50,000 tenants."""
+ADDRESS_SETTINGS: Final = ("allowed_private", "allowed_ports", "allow_http")
+ENDPOINT_ADDRESS_SETTINGS: Final = ("endpoint_allowed_private", "endpoint_allowed_ports", "endpoint_allow_http")
 
 _PREFIX: Final = "REDRIVE_"
 _NON_SETTING_VARIABLES: Final = frozenset({"REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_FAILPOINT", "REDRIVE_TOKEN"})
@@ -346,6 +348,24 @@ class Settings:
         types.PORTAL_OPTIONS,
         "Name, logo, colour and links of the portal that ``redrive up`` serves.",
     )
+    endpoint_allowed_private: tuple[str, ...] = setting(
+        (),
+        types.NETWORKS,
+        "Private networks that customers' endpoints may reach.",
+        default_text="none, or ``allowed_private`` if endpoints have no address setting",
+    )
+    endpoint_allowed_ports: tuple[int, ...] = setting(
+        (443,),
+        types.PORTS,
+        "Ports that customers' endpoints may use.",
+        default_text="443, or ``allowed_ports`` if endpoints have no address setting",
+    )
+    endpoint_allow_http: bool = setting(
+        False,
+        types.BOOLEAN,
+        "Let customers' endpoints use plain HTTP.",
+        default_text="false, or ``allow_http`` if endpoints have no address setting",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -383,13 +403,22 @@ class Settings:
 
     def addresses(self, base: AddressPolicy | None = None) -> AddressPolicy:
         """Return the application's SSRF policy (``base``), overridden by explicitly set values."""
-        policy = AddressPolicy.build(self.allowed_private, self.allowed_ports, self.allow_http)
+        return self._address_policy(ADDRESS_SETTINGS, base)
+
+    def endpoint_addresses(self, base: AddressPolicy | None = None) -> AddressPolicy | None:
+        """Return the endpoints' own SSRF policy (``base``), overridden by explicitly set values, or None if unset."""
+        names = ENDPOINT_ADDRESS_SETTINGS
+        return self._address_policy(names, base) if any(map(self.is_set, names)) else base
+
+    def _address_policy(self, names: tuple[str, str, str], base: AddressPolicy | None) -> AddressPolicy:
+        policy = AddressPolicy.build(*(getattr(self, name) for name in names))
         if base is None:
             return policy
+        has_networks, has_ports, has_http = map(self.is_set, names)
         return AddressPolicy(
-            policy.allowed_private if self.is_set("allowed_private") else base.allowed_private,
-            policy.allowed_ports if self.is_set("allowed_ports") else base.allowed_ports,
-            policy.allow_http if self.is_set("allow_http") else base.allow_http,
+            policy.allowed_private if has_networks else base.allowed_private,
+            policy.allowed_ports if has_ports else base.allowed_ports,
+            policy.allow_http if has_http else base.allow_http,
         )
 
 

@@ -28,6 +28,7 @@ class EndpointsConfig(NamedTuple):
     template: EndpointTemplate | None
     """None if this process has none, in which case the workers' template applies."""
     publish_request: Callable[[Event], PublishRequest]
+    endpoint_address_policy: AddressPolicy | None = None
 
 
 class TenantService:

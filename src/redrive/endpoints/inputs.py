@@ -12,7 +12,8 @@ from redrive.domain.event_filter import EventFilter
 from redrive.domain.options import errors_at, string
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import check_label
-from redrive.errors import ForbiddenAddress, InvalidInput
+from redrive.errors import InvalidInput
+from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import MASK, MAX_HEADERS, check_headers
@@ -43,17 +44,7 @@ def read_url(raw: object, address_policy: AddressPolicy) -> EndpointUrl:
         user, _, password = user_info.encode("utf-8", "replace").partition(b":")
         token = b64encode(unquote_to_bytes(user) + b":" + unquote_to_bytes(password)).decode()
         url = EndpointUrl(scheme + remainder, bool(user_info), None if user_info in (MASK, "") else f"Basic {token}")
-    target = parse_url(url.address)
-    if target.scheme == "http" and not address_policy.allow_http:
-        hint = "to accept http:// URLs, set allow_http in the application's address policy"
-        raise ForbiddenAddress("the URL must start with https://", param="url", hint=hint)
-    try:
-        address_policy.check_target(target)
-    except ForbiddenAddress as exc:
-        if not exc.message.startswith("SSRF"):
-            raise
-        message = f"{target.host} is not a public address"
-        raise ForbiddenAddress(message, param="url", hint=exc.hint) from None
+    EndpointAddresses(address_policy).check_target(parse_url(url.address))
     return url
 
 

@@ -28,6 +28,7 @@ from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
 from redrive.process.dry_run import describe_change
 from redrive.webhooks import removal, switching
+from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.endpoint_template import own_headers, stored_template
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
@@ -35,6 +36,7 @@ from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signature_formats import check_known, read_signatures
 from redrive.webhooks.signing import MAX_SECRETS, generate_secret
 from redrive.webhooks.stored_secrets import StoredSecrets
+from redrive.webhooks.url import parse_url
 
 _MAX_OVERLAP_US: Final = 30 * DAY
 _REMOVED: Final = "removed through the endpoints API"
@@ -90,7 +92,7 @@ class Endpoints(EndpointDeliveries):
             SecretUnavailable: The first of ``secret_keys`` cannot be read.
         """
         self._authorize(actor)
-        target = inputs.read_url(url, self._config.address_policy)
+        target = self._read_url(url)
         custom_headers, note = inputs.read_headers(headers or {}), inputs.read_description(description)
         own_signatures = self._read_signatures(signatures, actor)
         endpoint_id, signing_secret = new_destination_id(), generate_secret() if secret is None else secret
@@ -173,7 +175,7 @@ class Endpoints(EndpointDeliveries):
             InvalidInput: An argument is invalid.
         """
         self._authorize(actor)
-        new_url = None if url is None else inputs.read_url(url, self._config.address_policy)
+        new_url = None if url is None else self._read_url(url)
         custom_headers = None if headers is None else inputs.read_headers(headers)
         note = None if description is None else inputs.read_description(description)
         own_signatures = self._read_signatures(signatures, actor)
@@ -380,6 +382,12 @@ class Endpoints(EndpointDeliveries):
         stored = transact(actor, write)
         switching.set_holds(self._ledger, stored.id, not enabled, actor, reason, None)
         return self._record(stored)
+
+    def _read_url(self, raw: object) -> EndpointUrl:
+        addresses = EndpointAddresses(self._config.address_policy, self._config.endpoint_address_policy)
+        url = inputs.read_url(raw, addresses.policy)
+        addresses.refuse_internal(self._ledger, parse_url(url.address))
+        return url
 
     def _read_signatures(self, signatures: Sequence[str] | None, actor: str) -> tuple[str, ...]:
         """Validate an endpoint's own signature formats. A function may add the application's own credentials."""

@@ -23,7 +23,16 @@ def send_twice(
     def send(attempt: int) -> str:
         request = lease._replace(attempt=attempt, fence=attempt)
         reason = f"deduplication rehearsal, request {attempt} of 2"
-        probe_result = probe.test(app.ledger, app.address_policy, destination, actor, reason, request, app.signing)
+        probe_result = probe.test(
+            app.ledger,
+            app.address_policy,
+            destination,
+            actor,
+            reason,
+            request,
+            app.signing,
+            app.endpoint_address_policy,
+        )
         responses.append(probe_result)
         outcome = probe_result.outcome
         return (

@@ -24,12 +24,14 @@ from redrive.webhooks.compiled import CACHE_TTL_S as CACHE_TTL_S
 from redrive.webhooks.compiled import PER_REQUEST_HEADERS as PER_REQUEST_HEADERS
 from redrive.webhooks.compiled import SIGNATURE as SIGNATURE
 from redrive.webhooks.compiled import CompiledDestination as CompiledDestination
+from redrive.webhooks.endpoint_addresses import EndpointAddresses, InternalOrigins
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secrets import SecretCache
 from redrive.webhooks.settings import policy_of
 from redrive.webhooks.signing_config import SigningConfig
+from redrive.webhooks.url import parse_url
 
 MAX_CACHED: Final = 20_000
 """Number of destinations that a worker keeps in memory, at about 5 KB each."""
@@ -111,6 +113,7 @@ class _RegistryState(NamedTuple):
     schemas: destinations.SchemaTexts
     credential_scopes: dict[str, str] | None
     """Credential scopes by destination ID. None until a destination is read, because producers do not need them."""
+    internal_origins: InternalOrigins = frozenset()
 
 
 class _RegistryUpdate(NamedTuple):
@@ -138,10 +141,12 @@ class DestinationCache:
         *,
         limit: int = MAX_CACHED,
         signing: SigningConfig | None = None,
+        endpoint_policy: AddressPolicy | None = None,
     ) -> None:
         self.signing = signing or SigningConfig()
         self._ledger = ledger
         self._address_policy = guard
+        self._endpoint_addresses = EndpointAddresses(guard, endpoint_policy)
         self._clock = clock
         self._limit = limit
         self._secrets = SecretCache()
@@ -222,11 +227,16 @@ class DestinationCache:
     def _compile(self, entry: _CacheEntry) -> CompiledDestination | None:
         """Compile an entry on first use, so that unreadable settings fail only their own destination's deliveries."""
         if entry.compiled is None and entry.record is not None:
+            policy, excluded = self._address_policy, None
+            if entry.record.is_endpoint:
+                rules, port = self._endpoint_addresses, parse_url(entry.record.row.url).port
+                policy, excluded = rules.policy, rules.internal_hosts(self._state.internal_origins, port)
             entry.compiled = CompiledDestination(
                 entry.record.parse(),
-                self._address_policy,
+                policy,
                 self._secrets,
                 stored=entry.record.stored_secrets(self.signing.keys) if entry.record.ciphertexts else None,
+                excluded=excluded,
             )
         return entry.compiled
 
@@ -280,12 +290,15 @@ class DestinationCache:
             destination_id: None if (entry := self._entries.get(destination_id)) is None else entry.revision
             for destination_id in destination_ids
         }
-        return partial(_read_registry, self._state, revisions)
+        return partial(_read_registry, self._endpoint_addresses, self._state, revisions)
 
     def _apply(
         self, update: _RegistryUpdate, destination_ids: Collection[str], started_at: float
     ) -> dict[str, _CacheEntry]:
         """Store the result of a read, and return the entries of the destinations that it was for."""
+        if update.state.internal_origins != self._state.internal_origins:
+            for cached in self._entries.values():
+                cached.compiled = None  # an endpoint with other excluded hosts does not reuse its connections
         self._state = update.state
         if started_at > self._invalidated_at:  # otherwise the read may predate a call of invalidate()
             self._checked_at = started_at
@@ -321,12 +334,16 @@ class DestinationCache:
         self._failure = None
 
 
-def _read_registry(state: _RegistryState, revisions: Mapping[str, int | None], tx: Tx) -> _RegistryUpdate:
+def _read_registry(
+    addresses: EndpointAddresses, state: _RegistryState, revisions: Mapping[str, int | None], tx: Tx
+) -> _RegistryUpdate:
     """Read what has changed since ``state``, and the destinations whose revision in ``revisions`` is not current."""
     revision = destinations.revision(tx)
     if revision != state.revision:
         schemas = destinations.schemas(tx)
-        state = _RegistryState(revision, state.schemas if schemas == state.schemas else schemas, None)
+        state = _RegistryState(
+            revision, state.schemas if schemas == state.schemas else schemas, None, addresses.read_internal(tx)
+        )
     if revisions and state.credential_scopes is None:
         state = state._replace(credential_scopes=dict(tx.rows(sql("destination_credentials"))))
     outdated = [destination_id for destination_id, read_at in revisions.items() if read_at != revision]

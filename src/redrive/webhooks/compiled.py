@@ -18,7 +18,7 @@ from redrive.webhooks.headers import resolve_headers
 from redrive.webhooks.model import Destination
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
-from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
+from redrive.webhooks.sender.request import ExcludedHosts, Guard, HttpEndpoint, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import STANDARD
 from redrive.webhooks.signing import Signer
@@ -61,6 +61,7 @@ class CompiledDestination:
         clock: Callable[[], float] = time.monotonic,
         *,
         stored: StoredSecrets | None = None,
+        excluded: ExcludedHosts | None = None,
     ) -> None:
         settings = destination.settings
         self.destination = destination
@@ -73,6 +74,7 @@ class CompiledDestination:
         self.uses_standard = STANDARD in settings.signatures
         self.uses_other_schemes = settings.signatures != (STANDARD,)
         self._stored = stored
+        self._excluded = excluded
         self._secrets = secrets
         self._clock = clock
         self._address_policy = settings.address_policy(guard)
@@ -160,6 +162,7 @@ class CompiledDestination:
                 settings.tls(),
                 settings.proxy_address(authorization),
                 local_names=bool(self._address_policy.allowed_private),
+                excluded=self._excluded,
             )
             # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
             if self._cached_template is not None and self._cached_template[0][0] == authorization:

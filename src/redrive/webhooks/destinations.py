@@ -92,12 +92,20 @@ class Destinations:
         ledger: Ledger that stores the destinations.
         guard: SSRF policy. URLs are checked when they are saved and again for every new connection.
         signing: The application's secret keys and signature formats.
+        endpoint_policy: SSRF policy of customers' endpoints, if they have their own.
     """
 
-    def __init__(self, ledger: Ledger, guard: AddressPolicy, signing: SigningConfig | None = None) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        guard: AddressPolicy,
+        signing: SigningConfig | None = None,
+        endpoint_policy: AddressPolicy | None = None,
+    ) -> None:
         self._signing = signing or SigningConfig()
         self._ledger = ledger
         self._guard = guard
+        self._endpoint_policy = endpoint_policy
 
     @operation(Role.OPERATOR, "add destinations", BY_TENANT)
     def add(
@@ -481,7 +489,15 @@ class Destinations:
 
         destination = self.get(name, tenant=tenant, actor=actor)
         _check_not_removed(destination)
-        return test(self._ledger, self._guard, destination, actor, reason, signing=self._signing)
+        return test(
+            self._ledger,
+            self._guard,
+            destination,
+            actor,
+            reason,
+            signing=self._signing,
+            endpoint_policy=self._endpoint_policy,
+        )
 
     @operation(Role.ADMIN, "encrypt stored secrets")
     def rekey(self, *, actor: str = "library", reason: str | None = None) -> RekeyResult:

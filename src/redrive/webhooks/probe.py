@@ -23,11 +23,13 @@ from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.echoes import mask_echoes
+from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.observation import Observation, Response, TransportFailure
 from redrive.webhooks.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
+from redrive.webhooks.url import parse_url
 
 if TYPE_CHECKING:
     from redrive.webhooks.model import Destination
@@ -94,6 +96,7 @@ def test(
     reason: str | None,
     lease: Lease | None = None,  # noqa: PT028 - not a pytest test
     signing: SigningConfig | None = None,  # noqa: PT028
+    endpoint_policy: AddressPolicy | None = None,  # noqa: PT028
 ) -> ProbeResult:
     """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
@@ -102,7 +105,7 @@ def test(
         ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
 
     try:
-        probe_result = send(ledger, guard, destination, lease, signing)
+        probe_result = send(ledger, guard, destination, lease, signing, endpoint_policy)
     except RedriveError as exc:
         if current_dry_run() is None:
             record(ok=False, status=None, error=exc.code)
@@ -123,12 +126,15 @@ def send(
     destination: Destination,
     lease: Lease | None = None,
     signing: SigningConfig | None = None,
+    endpoint_policy: AddressPolicy | None = None,
 ) -> ProbeResult:
     """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
-    catalog = DestinationCache(ledger, guard, signing=signing)
+    catalog = DestinationCache(ledger, guard, signing=signing, endpoint_policy=endpoint_policy)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
+        if destination.is_endpoint:
+            EndpointAddresses(guard, endpoint_policy).check_target(parse_url(destination.settings.url))
         destination.settings.target(guard)  # raises with the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return run_coroutine(_exchange(catalog, lease or new_lease(destination), compiled))

@@ -15,6 +15,7 @@ from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination
+from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
@@ -478,7 +479,7 @@ command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS, changes=True)(add
 command(group, "change", settings=_SETTINGS, options=OPTIONS, changes=True)(change)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)
-command(group, "test", settings=("tenant", "actor", "allowed_private", "allowed_ports"), changes=True)(probe)
+command(group, "test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)(probe)
 command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
 command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)
 command(group, "remove", settings=("tenant", "actor"), changes=True)(remove)

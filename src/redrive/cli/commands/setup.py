@@ -24,6 +24,7 @@ from redrive.queues import broker
 from redrive.queues.url import DATABASE
 
 if TYPE_CHECKING:
+    from redrive.app import Redrive
     from redrive.cli.init_options import InitOptions
     from redrive.ledger.migrate import SchemaMigration
 
@@ -282,6 +283,10 @@ def check(session: CliSession) -> int | None:
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()
+        if _check_endpoint_addresses(app):
+            session.import_app()  # the application may give endpoints their own policy
+            app = session.app()
+            findings += _check_endpoint_addresses(app)
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
         session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
@@ -329,6 +334,13 @@ def _handler_names(session: CliSession) -> tuple[str, ...] | None:
     except RedriveError as exc:
         session.out.note(f"waiting jobs were compared with the running workers only: {exc.message}")
         return None
+
+
+def _check_endpoint_addresses(app: Redrive) -> list[CheckResult]:
+    from redrive.webhooks.endpoint_addresses import EndpointAddresses
+
+    addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
+    return addresses.check_inheritance(app.ledger, has_secret_keys=bool(app.signing.keys))
 
 
 def _check_ca_certificates() -> CheckResult:

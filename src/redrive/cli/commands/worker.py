@@ -15,7 +15,7 @@ from redrive.cli import hangs
 from redrive.cli.command import command, default
 from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.config.settings import flag_name
+from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS, flag_name
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger import opening
@@ -46,6 +46,7 @@ _WORKER_SETTINGS: Final = (
     "allowed_private",
     "allowed_ports",
     "allow_http",
+    *ENDPOINT_ADDRESS_SETTINGS,
     "retention",
     "log_format",
     *_HANDLER_SETTINGS,

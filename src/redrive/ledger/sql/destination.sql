@@ -287,3 +287,6 @@ FROM (SELECT d.handler = 'webhook' AS to_tenant,
       FROM (SELECT handler, event_seq FROM {schema}.delivery ORDER BY seq DESC LIMIT $1::bigint) AS d
       WHERE d.event_seq IS NOT NULL) AS recent
 WHERE event_type IS NOT NULL
+
+-- name: endpoint_or_internal_exists
+SELECT EXISTS (SELECT 1 FROM {schema}.managed_endpoint) OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = '')

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import ipaddress
+import logging
 import os
 import socket
 import ssl
@@ -35,6 +36,7 @@ MAX_ADDRESSES: Final = 8
 _LOCAL_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
 _CONNECTION_LOST_ERRORS = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
 _GAI_ERROR_NAMES = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
+_log = logging.getLogger("redrive.webhooks")
 
 
 class DialFailed(Exception):
@@ -121,7 +123,33 @@ class Dialler:
             if reason is not None:
                 raise _dial_error(Phase.GUARD, Fault.FORBIDDEN, reason)
             allowed_addresses.append(address)
+        await self._refuse_excluded(endpoint, allowed_addresses, timeouts, total_at)
         return allowed_addresses[:MAX_ADDRESSES]
+
+    async def _refuse_excluded(
+        self, endpoint: HttpEndpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
+    ) -> None:
+        """Fail if an address belongs to an excluded host, or might. The failure does not identify that host."""
+        excluded = endpoint.excluded
+        if excluded is None or not (candidates := list(filter(excluded.applies_to, addresses))):
+            return
+        if endpoint.host in excluded.names:  # a second lookup could return other addresses of the same service
+            raise _dial_error(Phase.GUARD, Fault.FORBIDDEN, "private")
+        for name in excluded.names:
+            literal = literal_address(name)
+            try:
+                resolved = [literal] if literal else await self._resolve(name, endpoint.port, timeouts, total_at)
+            except DialFailed as exc:
+                _log.error(
+                    "private endpoints on port %d are not called until %s resolves (%s); fix its DNS record, or "
+                    "change or remove its internal destination",
+                    endpoint.port,
+                    name,
+                    exc.failure.detail,
+                )
+                raise _dial_error(Phase.DNS, Fault.OURS, "address_check") from None
+            if any(excluded.matches(address, resolved) for address in candidates):
+                raise _dial_error(Phase.GUARD, Fault.FORBIDDEN, "private")
 
     async def _resolve(self, host: str, port: int, timeouts: Timeouts, total_at: float) -> list[str]:
         loop = asyncio.get_running_loop()

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, Protocol
 
 from redrive.errors import InvalidInput
 
@@ -109,6 +109,20 @@ class Tls:
     client_key_file: str | None = None
 
 
+class ExcludedHosts(Protocol):
+    """Hosts that a connection must not reach under any name. Must be hashable, like a :data:`Guard`."""
+
+    @property
+    def names(self) -> Iterable[str]:
+        """The names or IP literals, which are resolved for each connection to which the exclusion applies."""
+
+    def applies_to(self, address: IPAddress) -> bool:
+        """Return whether an address must be compared with those of the hosts."""
+
+    def matches(self, address: IPAddress, resolved: Iterable[str]) -> bool:
+        """Return whether an address reaches the host that has the ``resolved`` addresses."""
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class HttpEndpoint:
     """A server and the settings used to connect to it. Only equal endpoints share connections.
@@ -124,6 +138,7 @@ class HttpEndpoint:
     tls: Tls = Tls()
     proxy: Proxy | None = None
     local_names: bool = False
+    excluded: ExcludedHosts | None = None
     prefix: bytes = field(init=False, repr=False)
     """The part of a request head that is the same for every request."""
     _hash: int = field(init=False, repr=False)
@@ -140,7 +155,7 @@ class HttpEndpoint:
         object.__setattr__(self, "_hash", hash(self._identity()))
 
     def _identity(self) -> tuple[object, ...]:
-        return (self.scheme, self.host, self.port, self.guard, self.tls, self.proxy, self.local_names)
+        return (self.scheme, self.host, self.port, self.guard, self.tls, self.proxy, self.local_names, self.excluded)
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, HttpEndpoint):
