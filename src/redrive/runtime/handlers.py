@@ -49,7 +49,10 @@ async def open_handlers(
     app: Application, webhook_slots: int, child_command: Sequence[str] | None
 ) -> AsyncIterator[WorkerHandlers]:
     """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
-    jobs, destination_cache = wrap_jobs(app), DestinationCache(app.ledger, app.address_policy, signing=app.signing)
+    jobs = wrap_jobs(app)
+    destination_cache = DestinationCache(
+        app.ledger, app.address_policy, signing=app.signing, endpoint_policy=app.endpoint_address_policy
+    )
     async with (
         _open_sender(app.worker_settings, webhook_slots) as sender,
         open_outboxes(app.queues.values(), app.ledger) as outboxes,

@@ -46,6 +46,7 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
+from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.worker import scopes
 from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
@@ -353,11 +354,19 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
+    if app.address_policy.allowed_private and not app.is_sandboxed:
+        await run_unless_stopped(stopping, to_daemon_thread(_warn_of_inherited_ranges, app))
     if app.endpoint_template is not None:
         from redrive.endpoints import upkeep
 
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
         await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
+
+
+def _warn_of_inherited_ranges(app: Application) -> None:
+    addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
+    for finding in addresses.check_inheritance(app.ledger, has_secret_keys=bool(app.signing.keys)):
+        _log.warning("%s; %s", finding.value, finding.advice)
 
 
 def _record_retention(app: Application) -> None:

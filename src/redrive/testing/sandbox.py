@@ -366,6 +366,8 @@ class Sandbox(ReportsWrongTypes):
         secret.write_text(inbox.secret)
         ports = {443, *(open_inbox.port for open_inbox in self._inboxes)}
         self.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], ports, allow_http=True)
+        if self.app.endpoint_address_policy is not None:
+            self.app.endpoint_address_policy = self.app.address_policy
         settings = DestinationSettings(
             inbox.url, event_types, secrets=(SigningSecret(f"file:{secret}"),), allow_http=True
         )
@@ -381,6 +383,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_clock",
     "_random",
     "_address_policy",
+    "_endpoint_address_policy",
     "_drain_sandbox",
     "_runs_schedules",
     "_secret_keys",
