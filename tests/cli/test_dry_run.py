@@ -158,6 +158,7 @@ def check_destinations(cli: Operator) -> None:
     cli("destination test hooks")
     cli("destination disable hooks --reason moving", yes=True)
     cli("destination enable hooks")
+    cli("destination release-type mail.reset --reason public", yes=True)
     cli.fails("destination enable hoks")
     cli("destination schema set order.sent {}")
     cli.fails("""destination schema set order.sent '{"type": 5}'""")

@@ -146,6 +146,7 @@ def check_destinations(remote: RemoteCli) -> None:
     assert "--secret env:NAME" in refused.err
     assert not Path("new.secret").exists()
     remote("destination", "change", "hooks", "--max-attempts", "7", "--reason", "slower")
+    remote("destination", "release-type", "mail.reset", "--reason", "public", "--yes")
     remote("destination", "rotate-secret", "hooks", "--secret", "env:HOOKS_SECRET")
     settings = remote.app.destinations.get("hooks").settings
     assert settings.url == remote.receiver.url("/hooks"), "what is not told stays as it is"

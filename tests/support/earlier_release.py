@@ -1,6 +1,7 @@
 """Runs commands with the source of an earlier release."""
 
 import subprocess
+import sys
 
 from tests.compatibility import record
 from tests.support.cli_rig import command, environment
@@ -15,6 +16,9 @@ class Release:
 
     def run(self, *arguments):
         return subprocess.check_output(command(*arguments), timeout=120, **self._options)
+
+    def python(self, program):
+        subprocess.run([sys.executable, "-c", program], check=True, timeout=120, **self._options)
 
     def start(self, *arguments):
         return subprocess.Popen(command(*arguments), **self._options)

@@ -90,7 +90,8 @@ def concurrently(*calls):
 
 
 def add_internal(saas, name="jobs", path="/jobs", reason=None, **settings):
-    """Register an internal destination for ``jobs.**`` at the rig's receiver."""
+    """Register an internal destination for ``jobs.**`` at the rig's receiver, which endpoints may share."""
+    saas.app.endpoint_address_policy = AddressPolicy.build(["127.0.0.1/32"], [saas.hooks.port], allow_http=True)
     defaults = {"event_types": ("jobs.**",), "allow_http": True}
     return saas.app.destinations.add(
         name, DestinationSettings(saas.hooks.url(path), **defaults | settings), internal=True, reason=reason

@@ -274,6 +274,7 @@ def cases(world, tenant):
         ],
         "destinations.rotate_secret": destination(ref="env:TENANCY_TEST_SECRET", overlap_us=60_000_000),
         "destinations.rekey": whole_ledger,
+        "destinations.release_type": calls_with("event_type", "mail.reset", **REASON),
         "destinations.disable": destination(**REASON),
         "destinations.enable": destination(),
         "destinations.remove": destination(**REASON),

@@ -104,7 +104,7 @@ LEDGER_WIDE = {
     *("plan rules", "queue setup", "rehearse", "relay", "retention check", "retention install", "retention suggest"),
     *("schedule history", "schedule list", "schedule next", "schema list", "schema remove", "schema set", "simulate"),
     *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report", "sweep show"),
-    *("ledger rekey", "ledger adopt", "ledger rename-environment", "dead peek"),
+    *("ledger rekey", "ledger adopt", "ledger rename-environment", "dead peek", "destination release-type"),
     *("sweep verify", "token create", "token list", "token revoke", "up", "verify", "version", "worker", "worker list"),
 }
 """Commands about the whole ledger or the configuration, to which the tenant setting does not apply."""

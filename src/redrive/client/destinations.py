@@ -35,6 +35,7 @@ class RemoteDestinations(RemoteService):
 
     preview_removal = remote(Destinations.preview_removal)
     remove = remote(Destinations.remove)
+    release_type = remote(Destinations.release_type)
 
     def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "") -> list[Destination]:
         """List the destinations of ``tenant``, or of all tenants. With ``removed``, list only the removed ones."""

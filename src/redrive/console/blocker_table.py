@@ -19,7 +19,7 @@ _TITLES: Final = {
     BlockerCode.UNREACHABLE: "{} has lost a wake-up, with work waiting",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
     BlockerCode.SCHEDULE_STUCK: "{} has been unable to run",
-    BlockerCode.UNSENT: "{} has been missing events that were addressed to it",
+    BlockerCode.UNSENT: "{} has been missing events that were meant for it",
     BlockerCode.SWEEP_REFUSED: "{} has been unable to sweep",
     BlockerCode.PAUSED: "{} has been paused",
     BlockerCode.ERASURE_OVERDUE: "{} has had data overdue for erasure",

@@ -274,6 +274,8 @@ class PublishResult(NamedTuple):
     decided: AcceptResult
     deliveries: tuple[EnqueueResult, ...] = ()
     refusal: DepthLimitRejection | None = None
+    is_private: bool = False
+    """Whether a new event got no delivery because its type has been used only for jobs."""
 
 
 class AttemptCompletion(NamedTuple):

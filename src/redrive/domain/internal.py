@@ -27,3 +27,8 @@ def delivery_handler(owner: str, event_type: str) -> str:
 def destination_arguments(name: str, owner: str) -> str:
     """Return the command-line arguments that identify a destination, such as ``orders --tenant acme``."""
     return shlex.quote(name) + ("" if owner == NO_OWNER else f" --tenant {shlex.quote(owner)}")
+
+
+def release_command(event_type: str) -> str:
+    """Return the command that lets tenants get a private event type."""
+    return f"redrive destination release-type {event_type} --reason TEXT"

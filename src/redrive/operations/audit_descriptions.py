@@ -50,6 +50,7 @@ _TEMPLATES: Final = {
     "gate.unblocked": "unblocked {}",
     "limit.set": "limited {}",
     "limit.cleared": "cleared the limits of {}",
+    "event_type.release": "released the event type {} to tenants",
     "event_type.schema": "changed the schema of {}",
     "retention.purged": "deleted records past their retention period",
     "recovery.rules": "changed the replay approval threshold",

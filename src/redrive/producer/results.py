@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
-from redrive.domain.internal import destination_arguments
+from redrive.domain.internal import destination_arguments, release_command
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import queue_full_error
 
@@ -107,13 +107,18 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
             identity.to_text("evt", result.event_id),
             result.decided is AcceptResult.CREATED,
             tuple(identity.to_text("dlv", delivery.delivery_id) for delivery in result.deliveries),
-            _unsent_warning(event) if result.decided is _CREATED and not result.deliveries else None,
+            _unsent_warning(event, result) if result.decided is _CREATED and not result.deliveries else None,
         )
         for event, result in zip(events, results, strict=True)
     ]
 
 
-def _unsent_warning(event: EventToInsert) -> str | None:
+def _unsent_warning(event: EventToInsert, result: PublishResult) -> str | None:
+    if result.is_private:
+        return (
+            f"{event.event_type} was not sent, because the type has been used only for jobs; publish it to an internal "
+            f"destination with a new event ID, or if it is for customers, run: {release_command(event.event_type)}"
+        )
     if event.destination is None:
         return None
     arguments = destination_arguments(event.destination, event.tenant)

@@ -24,11 +24,13 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.internal_settings import (
+    ReleasedEventType,
     internal_settings,
-    refuse_exposure,
-    refuse_takeover,
+    refuse_unrouted_jobs,
+    release_type,
     require_admin,
     set_default_limit,
+    take_over_types,
 )
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
@@ -131,7 +133,7 @@ class Destinations:
 
         Raises:
             Conflict: The tenant already has a destination with this name, or an internal destination without a
-                ``reason`` subscribes to an event type that tenants have recently received.
+                ``reason`` subscribes to an event type that tenants have received.
             Forbidden: The destination is internal, and the actor is not an admin of all tenants.
             ForbiddenAddress: SSRF protection blocks the URL.
         """
@@ -152,7 +154,7 @@ class Destinations:
 
         def write(tx: Tx, now: int) -> Destination:
             if internal:
-                refuse_takeover(tx, settings.event_types, reason)
+                take_over_types(tx, settings.event_types, reason)
                 set_default_limit(tx, now, destination_id, actor)
             return load(
                 tx,
@@ -188,7 +190,7 @@ class Destinations:
 
         Raises:
             Conflict: The stored settings differ from ``current``. Or no ``reason`` was given, and an internal
-                destination's new subscriptions would take events from tenants, or send recent job types to them.
+                destination's new subscriptions would take events from tenants, or leave jobs without a recipient.
             ForbiddenAddress: SSRF protection blocks the URL.
             NotFound: The destination does not exist.
         """
@@ -264,12 +266,12 @@ class Destinations:
             previous = _readable_settings(tx, row)
             job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
             if row.is_internal:
-                refuse_takeover(tx, [text for text in settings.event_types if text not in job_filters], reason)
+                take_over_types(tx, [text for text in settings.event_types if text not in job_filters], reason)
             # After the privilege check, because it reads the secrets.
             refuse_malformed_secrets(settings, previous, self._signing.schemes)
             updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)
             if reason is None and (dropped := [text for text in job_filters if text not in settings.event_types]):
-                refuse_exposure(tx, dropped)
+                refuse_unrouted_jobs(tx, dropped)
             return load(tx, updated_row)
 
         return self._ledger.transact_sync(update, "operator")
@@ -339,7 +341,7 @@ class Destinations:
             actor: User to authorize and record in the audit log. Requires the operator role.
 
         Raises:
-            Conflict: The destination is internal, and jobs that it has recently received would reach tenants instead.
+            Conflict: The destination is internal, and is the only subscriber of jobs that name no destination.
             NotFound: The destination does not exist.
         """
         check_reason(reason)
@@ -352,12 +354,32 @@ class Destinations:
                 job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
                 removal.mark_removed(tx, now, row, actor, reason)
                 if job_filters:
-                    refuse_exposure(tx, job_filters)
+                    refuse_unrouted_jobs(tx, job_filters)
             return row.destination_id
 
         destination_id = self._ledger.transact_sync(write, "operator")
         waiting, running = removal.cancel_pending(self._ledger, destination_id, actor, reason)
         return replace(self.preview_removal(destination_id), waiting=waiting, running=running)
+
+    @operation(
+        Role.ADMIN, "release event types", endpoint=declaration.post("/event-types/release", "release_event_type")
+    )
+    def release_type(self, event_type: str, *, reason: str, actor: str = "library") -> ReleasedEventType:
+        """Let tenants' destinations and endpoints get an event type that has been used only for jobs.
+
+        Events that name an internal destination still go only there. A type can be released before its first use.
+
+        Args:
+            event_type: One event type, such as ``report.ready``. Patterns are not accepted.
+            reason: Reason recorded in the audit log.
+            actor: User to authorize and record in the audit log. Requires an admin of all tenants.
+
+        Raises:
+            Conflict: An internal destination subscribes to the type.
+        """
+        check_event_type(event_type)
+        check_reason(reason)
+        return self._ledger.transact_sync(lambda tx, now: release_type(tx, now, event_type, actor, reason), "operator")
 
     @operation(Role.OPERATOR, "disable destinations", BY_TENANT)
     def disable(

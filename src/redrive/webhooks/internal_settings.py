@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
-from dataclasses import replace
-from typing import Final
+from dataclasses import dataclass, replace
 
-from redrive.domain.event_filter import filter_matches
 from redrive.domain.gates import Gate, GateKind, Limit
-from redrive.domain.internal import DEFAULT_CONCURRENCY, OWN_EVENT_PREFIX
+from redrive.domain.internal import DEFAULT_CONCURRENCY
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.limits import gates
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.records import Record
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import event_type_uses
+from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.settings import DEFAULT_CERTIFICATE, DestinationSettings
-
-_RECENT_DELIVERIES: Final = 10_000
 
 
 def require_admin(actor: str) -> None:
@@ -40,42 +40,53 @@ def internal_settings(settings: DestinationSettings) -> DestinationSettings:
     return replace(settings, certificate="retryable") if settings.certificate is DEFAULT_CERTIFICATE else settings
 
 
-def refuse_takeover(tx: Tx, new_filters: Sequence[str], reason: str | None) -> None:
-    """Require a reason for subscriptions that would take away event types that tenants have recently received."""
-    if reason is not None or not new_filters:
-        return
-    for event_type in _recent_unaddressed_types(tx, new_filters, to_tenants=True):
+def take_over_types(tx: Tx, new_filters: Sequence[str], reason: str | None) -> None:
+    """Turn newly subscribed event types into job types. This requires a reason if tenants have received any."""
+    if reason is None and (received := event_type_uses.list_types(tx, new_filters, as_jobs=False)):
         raise Conflict(
-            f"tenants receive {event_type} events, and would stop if an internal destination subscribed to them",
+            f"tenants receive {received[0]} events, and would stop if an internal destination subscribed to them",
             param="event_types",
             hint="use a prefix that only jobs have, such as jobs.**, or give a reason if these events are jobs",
         )
+    event_type_uses.forget_tenant_uses(tx, new_filters)
 
 
-def refuse_exposure(tx: Tx, former_filters: Sequence[str]) -> None:
-    """After a change of subscriptions, refuse it if jobs that are still being published would now reach tenants."""
+def refuse_unrouted_jobs(tx: Tx, former_filters: Sequence[str]) -> None:
+    """After a change of subscriptions, refuse it if jobs that relied on a subscription would no longer run."""
     subscriptions = Subscriptions(tx)
-    for event_type in _recent_unaddressed_types(tx, former_filters, to_tenants=False):
+    for event_type in event_type_uses.list_types(tx, former_filters, as_jobs=True):
         if not subscriptions.is_job_type(event_type):
             raise Conflict(
-                f"{event_type} jobs were recently published without a destination, and further ones would reach "
-                "tenants' endpoints",
+                f"{event_type} jobs have been published without a destination, and further ones would not run",
                 param="event_types",
                 hint="subscribe another internal destination to them first; or, once they are no longer published, "
                 "change this destination's event types with a reason",
             )
 
 
-def _recent_unaddressed_types(tx: Tx, filters: Sequence[str], *, to_tenants: bool) -> list[str]:
-    """Return the matching types that recently went to tenants, or else to internal destinations, by subscription."""
-    prefer_index_scans(tx)
-    return sorted(
-        event_type
-        for event_type, to_tenant in tx.rows(sql("destination_recent_types"), (_RECENT_DELIVERIES,))
-        if to_tenant == to_tenants
-        and not event_type.startswith(OWN_EVENT_PREFIX)
-        and any(filter_matches(text, event_type) for text in filters)
-    )
+@dataclass(frozen=True, slots=True)
+class ReleasedEventType(Record):
+    """An event type that tenants' destinations and endpoints may now get."""
+
+    event_type: str
+    was_private: bool
+    """Whether the type had been used only for jobs."""
+
+
+def release_type(tx: Tx, now: int, event_type: str, actor: str, reason: str) -> ReleasedEventType:
+    """Let tenants get an event type, unless an internal destination subscribes to it."""
+    tx.rows(sql("registry_lock"))
+    if Subscriptions(tx).is_job_type(event_type):
+        raise Conflict(
+            f"an internal destination subscribes to {event_type}, so tenants cannot get it",
+            param="event_type",
+            hint="change that destination's event types first; to find it, run: redrive destination list --all-tenants",
+        )
+    was_private = event_type_uses.is_private(tx, event_type)
+    event_type_uses.release(tx, event_type)
+    before, after = (json.dumps({"private": value}) for value in (was_private, False))
+    append_audit(tx, now, actor, "event_type.release", event_type, reason, before, after)
+    return ReleasedEventType(event_type, was_private)
 
 
 def set_default_limit(tx: Tx, now: int, destination_id: str, actor: str) -> None:

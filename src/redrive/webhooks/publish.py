@@ -14,6 +14,7 @@ from redrive.domain import identity, keyless
 from redrive.domain.channels import listens_to, read_channels
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
@@ -30,6 +31,7 @@ from redrive.domain.values import (
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.tables.event_targets import resolve_destinations as resolve_destinations
+from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut
 
@@ -208,6 +210,21 @@ def fan_out_callback(fan_out: FanOut) -> FanOutOf:
 
     def deliveries_of(tx: Tx, events: Sequence[EventToInsert]) -> list[list[NewDelivery]]:
         fan_out.refresh(tx)
-        return [build_deliveries(tx, event, fan_out) for event in events]
+        deliveries = [build_deliveries(tx, event, fan_out) for event in events]
+        _withhold_new_job_types(tx, events, deliveries)
+        return deliveries
 
     return deliveries_of
+
+
+def _withhold_new_job_types(tx: Tx, events: Sequence[EventToInsert], deliveries: list[list[NewDelivery]]) -> None:
+    """Remove tenants' deliveries of the types that a job in the same call makes private."""
+    routed = [(event, own) for event, own in zip(events, deliveries, strict=True) if own]
+    job_types = {event.event_type for event, own in routed if own[0].handler != WEBHOOK}
+    for event, own in routed:
+        if (
+            event.event_type in job_types
+            and own[0].handler == WEBHOOK
+            and is_private(tx, event.event_type, is_addressed=event.destination is not None, has_new_job=True)
+        ):
+            own.clear()

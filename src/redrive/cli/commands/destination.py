@@ -185,8 +185,8 @@ def _warn_of_job_types(session: CliSession, previous: Sequence[str], subscribed:
         session.out.note(f"events of type {', '.join(added)} are jobs, which tenants' endpoints do not get")
     if dropped := [text for text in previous if text not in subscribed]:
         session.out.warn(
-            f"without this subscription, events of type {', '.join(dropped)} that name no destination go to the "
-            "tenants' endpoints that subscribe to them"
+            f"without this subscription, jobs of type {', '.join(dropped)} run only if they name a destination; "
+            "types that have been used stay private, but new ones can reach tenants' endpoints"
         )
 
 
@@ -443,6 +443,28 @@ def rotate_secret(
     return 0
 
 
+def release_type(
+    session: CliSession,
+    event_type: Annotated[str, typer.Argument(help="Event type, such as report.ready", metavar="TYPE")],
+    reason: Reason,
+    yes: Yes = False,
+) -> int | None:
+    """Let customers receive an event type that has been used only for jobs.
+
+    Events that name an internal destination still go only there. Requires an admin of all tenants.
+
+    Example: redrive destination release-type report.ready --reason 'now a customer event'
+    """
+    check_reason(reason)
+    session.out.confirm(f"send future {event_type} events to every subscribed customer?", yes=yes)
+    released = session.backend().destinations.release_type(event_type, reason=reason, actor=session.actor)
+    if session.out.is_table:
+        session.out.line(f"released {event_type}" + ("" if released.was_private else ", which was not private"))
+    else:
+        session.out.document(released.as_dict())
+    return 0
+
+
 def _command_arguments(destination: Destination) -> str:
     """Format the arguments that identify a destination in a suggested command."""
     return destination_arguments(destination.name, destination.tenant)
@@ -484,3 +506,4 @@ command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
 command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)
 command(group, "remove", settings=("tenant", "actor"), changes=True)(remove)
 command(group, "rotate-secret", settings=("tenant", "actor"), changes=True)(rotate_secret)
+command(group, "release-type", settings=("actor",), ledger_wide=True, changes=True)(release_type)

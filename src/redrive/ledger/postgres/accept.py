@@ -357,6 +357,7 @@ def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, An
         "envelope_version": event.envelope_version,
         "occurred_at": event.occurred_at,
         "target": event.destination,
+        "explain": True,
     }
     if event.version or event.delay_us or event.available_at:
         header |= {"payload_version": event.version, "delay": event.delay_us, "due": event.available_at}
@@ -375,9 +376,11 @@ def _decode_published(
     """Convert a row of the publish statement to an event's result.
 
     ``seqs`` (comma-separated) and ``ids`` (concatenated, in hex) identify the event's deliveries. ``info`` describes a
-    rejection by a queue depth limit, if any.
+    rejection by a queue depth limit, or is ``private`` for an event that was kept from tenants.
     """
     decided = AcceptResult(decision_text)
+    if info == "private":
+        return PublishResult(event.event_id, decided, is_private=True)
     raw_ids = bytes.fromhex(ids)
     delivery_seqs = map(int, seqs.split(",")) if seqs else ()
     deliveries = tuple(

@@ -277,16 +277,5 @@ WHERE d.destination = $1::text AND d.seq > $2::bigint AND (d.handler = 'webhook'
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
 ORDER BY d.seq LIMIT $3::bigint
 
--- name: destination_recent_types
--- The types of the unaddressed events among the newest deliveries, and whether a tenant's destination got them.
--- $1 deliveries to read
-SELECT DISTINCT event_type, to_tenant
-FROM (SELECT d.handler = 'webhook' AS to_tenant,
-             (SELECT e.event_type FROM {schema}.event e
-              WHERE e.event_seq = d.event_seq AND e.destination IS NULL) AS event_type
-      FROM (SELECT handler, event_seq FROM {schema}.delivery ORDER BY seq DESC LIMIT $1::bigint) AS d
-      WHERE d.event_seq IS NOT NULL) AS recent
-WHERE event_type IS NOT NULL
-
 -- name: endpoint_or_internal_exists
 SELECT EXISTS (SELECT 1 FROM {schema}.managed_endpoint) OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = '')

@@ -166,6 +166,7 @@ DROP TABLE IF EXISTS destination;
 DROP TABLE IF EXISTS subscription;
 DROP TABLE IF EXISTS event_schema;
 DROP TABLE IF EXISTS version_schema;
+DROP TABLE IF EXISTS event_type_use;
 DROP TABLE IF EXISTS worker;
 DROP TABLE IF EXISTS audit;
 DROP TABLE IF EXISTS purging;

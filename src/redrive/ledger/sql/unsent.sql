@@ -1,10 +1,14 @@
 -- Events that have no delivery, and that therefore no scan of the backlog finds.
 
 -- name: unsent_possible
--- Whether any schedule publishes events, and whether any event since a time named a destination in vain. $1 that time
+-- Whether any schedule publishes events, whether any event since a time named a destination in vain, and whether any
+-- of a type that jobs use had no recipient. $1 that time
 SELECT (SELECT min(handler) FROM {schema}.tenant_schedule WHERE handler = 'webhook') IS NOT NULL
          OR EXISTS (SELECT 1 FROM {schema}.job_schedule WHERE handler = 'webhook'),
-       coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint
+       coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint,
+       EXISTS (SELECT 1 FROM {schema}.event_type_use u
+               WHERE u.is_job = 1 AND (SELECT max(e.accepted_at) FROM {schema}.event e
+                                       WHERE e.event_type = u.event_type AND e.fan_out = 0 AND e.destination IS NULL) >= $1::bigint)
 
 -- name: unsent_events
 -- The newest events that named a destination and still have no delivery, as unsent.UnsentEvents.
@@ -22,3 +26,18 @@ FROM (
   GROUP BY destination
 ) AS u CROSS JOIN {schema}.destination x
 WHERE x.destination_id = u.destination
+
+-- name: unsent_job_types
+-- The types that jobs use, and of which an event named no destination and got no delivery. $1 accepted since
+SELECT DISTINCT u.event_type FROM {schema}.event_type_use u
+WHERE u.is_job = 1 AND (SELECT max(e.accepted_at) FROM {schema}.event e
+                        WHERE e.event_type = u.event_type AND e.fan_out = 0 AND e.destination IS NULL) >= $1::bigint
+
+-- name: unsent_jobs
+-- The number of the newest such events of one type, and the time of the first.
+-- $1 event type $2 accepted since $3 tenant, or null for all $4 events to read
+SELECT count(*), min(accepted_at)
+FROM (SELECT e.accepted_at FROM {schema}.event e
+      WHERE e.event_type = $1::text AND e.fan_out = 0 AND e.destination IS NULL AND e.accepted_at >= $2::bigint
+        AND e.purged_at + 0 IS NULL AND e.tenant || '' = coalesce($3::text, e.tenant)
+      ORDER BY e.accepted_at DESC LIMIT $4::bigint) AS newest

@@ -33,6 +33,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Params, Tx
+from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tables.pools import options_row
 
 
@@ -189,8 +190,15 @@ def accept_events(
             deliveries += fan_out if due_at is None else [item._replace(available_at=due_at) for item in fan_out]
             event_seqs += [seq] * len(fan_out)
     results = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
+    unrouted = {(event.event_type, event.destination) for event, fan_out in events if not fan_out}
+    private = {(name, target) for name, target in unrouted if is_private(tx, name, is_addressed=target is not None)}
     return [
-        PublishResult(event.event_id, AcceptResult.CREATED, tuple(next(results) for _ in fan_out))
+        PublishResult(
+            event.event_id,
+            AcceptResult.CREATED,
+            tuple(next(results) for _ in fan_out),
+            is_private=not fan_out and (event.event_type, event.destination) in private,
+        )
         if seq is not None
         else _handle_existing_event(tx, now, event, path=path, producer=producer)
         for (event, fan_out), seq in zip(events, seqs, strict=True)

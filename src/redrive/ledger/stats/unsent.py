@@ -1,4 +1,4 @@
-"""Events that named a destination which does not subscribe to them."""
+"""Events that named a destination which does not subscribe to them, and jobs that have no destination."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from redrive.domain.units import DAY
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
+from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 
 _REPORTED_US: Final = 7 * DAY
@@ -31,11 +32,20 @@ class UnsentEvents(NamedTuple):
         return REMOVED_SUFFIX in self.name
 
 
+class UnsentJobs(NamedTuple):
+    """The events of one private type that named no destination, and to which no internal destination subscribed."""
+
+    event_type: str
+    size: int
+    since_at: int
+
+
 class UnsentSources(NamedTuple):
     """The possible sources of events without a delivery."""
 
     has_event_schedules: bool
     has_unsent_events: bool
+    has_unsent_jobs: bool
 
 
 def find_sources(tx: Tx, now: int) -> UnsentSources:
@@ -46,3 +56,14 @@ def find_sources(tx: Tx, now: int) -> UnsentSources:
 def list_unsent(tx: Tx, now: int, tenant: str | None) -> list[UnsentEvents]:
     """Return the newest :data:`MAX_READ` unsent events of one tenant or of all, by destination."""
     return list(map(UnsentEvents._make, tx.rows(sql("unsent_events"), (now - _REPORTED_US, tenant, MAX_READ))))
+
+
+def list_unsent_jobs(tx: Tx, now: int, tenant: str | None) -> list[UnsentJobs]:
+    """Return the unsent jobs of one tenant or of all, counting up to :data:`MAX_READ` of each type."""
+    since = now - _REPORTED_US
+    groups = (
+        UnsentJobs(event_type, *tx.rows(sql("unsent_jobs"), (event_type, since, tenant, MAX_READ))[0])
+        for (event_type,) in tx.rows(sql("unsent_job_types"), (since,))
+        if is_private(tx, event_type)
+    )
+    return [jobs for jobs in groups if jobs.size]

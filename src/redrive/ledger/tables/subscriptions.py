@@ -3,18 +3,20 @@
 - A tenant's destination gets the event types that it subscribes to, or all of them if it has no subscription.
 - An internal destination gets the types that it subscribes to, and every event that is addressed to it.
 - A type to which an internal destination subscribes is a job type, which no tenant's destination gets.
+- Nor does a tenant's destination get a private type, which has been used only for jobs. See ``event_type_uses.py``.
 - A destination with channels gets only the events that have one of them, or that are addressed to it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import cached_property
+from functools import cache, cached_property, partial
 
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import DestinationRow, filters_of
+from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 
 
@@ -24,13 +26,14 @@ class Subscriptions:
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
         self._filters: dict[str, list[str]] = {}
+        self._is_private = cache(partial(is_private, tx))
 
     @cached_property
     def _job_filters(self) -> list[str]:
         return [text for (text,) in self._tx.rows(sql("job_filters"))]
 
     def is_job_type(self, event_type: str) -> bool:
-        """Return whether only internal destinations may get events of this type."""
+        """Return whether an internal destination's subscription keeps this type from tenants."""
         return not event_type.startswith(OWN_EVENT_PREFIX) and _matches_any(self._job_filters, event_type)
 
     def accepts(self, destination: DestinationRow, event_type: str, *, is_addressed: bool) -> bool:
@@ -42,7 +45,11 @@ class Subscriptions:
         filters = self._filters[destination.destination_id]
         if destination.is_internal:
             return _matches_any(filters, event_type)
-        return _matches_any(filters or ["*"], event_type) and not self.is_job_type(event_type)
+        return (
+            _matches_any(filters or ["*"], event_type)
+            and not self.is_job_type(event_type)
+            and not self._is_private(event_type, is_addressed=is_addressed)
+        )
 
 
 def _matches_any(filters: Iterable[str], event_type: str) -> bool:

@@ -282,3 +282,55 @@ BEGIN
   RETURN NULL;
 END
 $$;
+
+-- Record the first use of an event's type. See tables/event_type_uses.py. This and is_private_type are SECURITY DEFINER
+-- so that no role needs a new grant.
+CREATE OR REPLACE FUNCTION {schema}.record_type_use() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+BEGIN
+  IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
+    RETURN NULL;
+  ELSIF NEW.destination IS NULL THEN  -- only an admin can change who gets these, which updates the record
+    PERFORM FROM {schema}.event_type_use u WHERE u.event_type = NEW.event_type AND u.is_addressed = 0;
+  ELSE
+    PERFORM FROM {schema}.event_type_use u
+    WHERE u.event_type = NEW.event_type AND u.is_addressed = 1
+      AND u.is_job = (SELECT (d.tenant = '')::int FROM {schema}.destination d WHERE d.destination_id = NEW.destination);
+  END IF;
+  IF NOT FOUND THEN
+    INSERT INTO {schema}.event_type_use
+    SELECT NEW.event_type, (d.handler <> 'webhook')::int, (NEW.destination IS NOT NULL)::int, txid_current()
+    FROM {schema}.delivery d WHERE d.event_seq = NEW.event_seq LIMIT 1
+    ON CONFLICT DO NOTHING;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
+-- The rule of is_private in tables/event_type_uses.py.
+CREATE OR REPLACE FUNCTION {schema}.is_private_type(type_name text, addressed boolean, has_new_job boolean)
+RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+BEGIN
+  RETURN NOT starts_with(type_name, 'redrive.')
+    AND (has_new_job OR EXISTS (SELECT FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 1))
+    AND NOT EXISTS (SELECT FROM {schema}.event_type_use u
+                    WHERE u.event_type = type_name AND u.is_job = 0 AND u.is_addressed <= addressed::int);
+END
+$$;
+
+-- Refuse an older release's copy of a private type's event for a tenant's destination that never had the event.
+CREATE OR REPLACE FUNCTION {schema}.refuse_private_backfill() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+  IF (SELECT {schema}.is_private_type(e.event_type, e.destination IS NOT NULL, false)
+             AND (SELECT count(*) FROM {schema}.delivery x
+                  WHERE x.event_seq = d.event_seq AND x.destination || '' = d.destination) = 1
+      FROM {schema}.delivery d, LATERAL (SELECT * FROM {schema}.event WHERE event_seq = d.event_seq OFFSET 0) e
+      WHERE d.seq = NEW.seq AND d.handler = 'webhook') THEN
+    RAISE EXCEPTION 'this worker is too old to keep jobs from tenants; upgrade it to 0.9.0' USING ERRCODE = 'RD005';
+  END IF;
+  RETURN NULL;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.record_type_use, {schema}.is_private_type, {schema}.refuse_private_backfill TO PUBLIC;

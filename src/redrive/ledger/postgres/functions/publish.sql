@@ -2,7 +2,8 @@
 
 -- Insert events, with one delivery for each recipient, by the rules of tables/subscriptions.py. A duplicate
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
--- event to one destination, and due or delay postpones it. The other parameters are as in accept_2.
+-- event to one destination, and due or delay postpones it. With explain, info is 'private' for an event of a private
+-- type that got no delivery. Releases before 0.9.0 would read that as a rejection. The other parameters are as in accept_2.
 --
 -- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
 -- rows from a CTE even when the batch has hundreds of events.
@@ -28,6 +29,8 @@ DECLARE
   over     record;
   flagged  bigint := 0;
   unsent   record;
+  withheld bigint[];                       -- seqs of the events of private types that have no recipient
+  explanation text;
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
   made_seqs   bigint[];
@@ -58,6 +61,13 @@ BEGIN
         SELECT s.filter FROM {schema}.destination d,
              LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
         WHERE d.tenant = ''
+      ), private AS MATERIALIZED (   -- a job in the same call counts too
+        SELECT k.type, k.is_addressed
+        FROM (SELECT a.type, a.target IS NOT NULL AS is_addressed FROM audience a GROUP BY 1, 2 OFFSET 0) k
+        WHERE {schema}.is_private_type(k.type, k.is_addressed, n > 1 AND k.type IN (
+          SELECT a.type FROM audience a
+          WHERE (SELECT d.tenant = '' AND strpos(d.name, '~') = 0 FROM {schema}.destination d
+                 WHERE d.destination_id = a.target)))
       ), subscriber AS MATERIALIZED (
         SELECT a.audience, d.destination_id, d.scope, d.enabled, d.policy_version, d.max_attempts, d.max_age, x.handler,
                {schema}.route_of(x.handler, a.version) AS route,
@@ -73,6 +83,7 @@ BEGIN
           WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
                AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
+          WHEN d.tenant <> '' AND (a.type, a.target IS NOT NULL) IN (TABLE private) THEN false
           WHEN a.target IS NULL AND strpos(d.settings, '"channels":') > 0
                AND (d.settings::jsonb -> 'channels' ?| coalesce(string_to_array(a.channels, ' '), '{}')) IS FALSE THEN false
           ELSE coalesce((SELECT bool_or({schema}.filter_matches(s.filter, a.type)) FROM {schema}.subscription s
@@ -127,8 +138,11 @@ BEGIN
         FROM made i ORDER BY i.seq
       )
       SELECT (SELECT array_agg(h.event_seq ORDER BY h.o) FROM head h), (SELECT array_agg(new.event_seq) FROM new),
-             array_agg(i.event_seq), array_agg(i.seq), array_agg(i.delivery_id)
-      INTO dealt, fresh, made_events, made_seqs, made_ids
+             array_agg(i.event_seq), array_agg(i.seq), array_agg(i.delivery_id),
+             (SELECT array_agg(h.event_seq) FROM head h
+              WHERE ((h.type, h.target IS NOT NULL) IN (TABLE private)) IS TRUE
+                AND h.audience NOT IN (SELECT f.audience FROM fan f))
+      INTO dealt, fresh, made_events, made_seqs, made_ids, withheld
       FROM made i;
       IF coalesce(cardinality(fresh), 0) < n THEN
         fresh := coalesce(fresh, '{}');
@@ -197,11 +211,23 @@ BEGIN
     PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
   END IF;
   -- The Python library logs its own warning.
+  IF withheld IS NOT NULL THEN
+    withheld := ARRAY(SELECT unnest(withheld) INTERSECT SELECT unnest(fresh));
+    IF heads::json -> 0 ->> 'explain' = 'true' THEN
+      explanation := 'private';
+    ELSE
+      FOR unsent IN SELECT DISTINCT e.event_type FROM {schema}.event e WHERE e.event_seq = ANY (withheld) LOOP
+        RAISE WARNING 'redrive: % was not sent, because the type has been used only for jobs', unsent.event_type
+          USING HINT = 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
+                       || 'redrive destination release-type ' || unsent.event_type || ' --reason TEXT';
+      END LOOP;
+    END IF;
+  END IF;
   IF path = 'sql' AND strpos(heads, '"target"') > 0 THEN
     FOR unsent IN
       SELECT DISTINCT h.type, h.target
       FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
-      WHERE h.target IS NOT NULL AND h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))
+      WHERE h.target IS NOT NULL AND h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events || withheld))
     LOOP
       RAISE WARNING 'redrive: % was not sent, because destination % was removed or does not subscribe to it',
         unsent.type, unsent.target
@@ -210,7 +236,8 @@ BEGIN
   END IF;
   IF verdicts IS NULL THEN
     RETURN QUERY
-    SELECT u.o::int, u.seq, 'created', coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'), NULL::text
+    SELECT u.o::int, u.seq, 'created', coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
+           CASE WHEN u.seq = ANY (withheld) THEN explanation END
     FROM unnest(dealt) WITH ORDINALITY u (seq, o)
     LEFT JOIN (SELECT x.event_seq, array_agg(x.seq ORDER BY x.seq) AS seqs, array_agg(x.id ORDER BY x.seq) AS ids
                FROM unnest(made_events, made_seqs, made_ids) x (event_seq, seq, id) GROUP BY x.event_seq) m
@@ -236,7 +263,8 @@ BEGIN
   SELECT u.o::int, coalesce(u.seq, 0),
          CASE WHEN u.decided <> 'conflict' AND u.call = ANY (turned) THEN 'refused'
               WHEN u.decided = 'again' THEN 'created' ELSE u.decided END,
-         coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'), whys[array_position(turned, u.call)]
+         coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
+         coalesce(whys[array_position(turned, u.call)], CASE WHEN u.seq = ANY (withheld) THEN explanation END)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   LEFT JOIN (SELECT d.event_seq, array_agg(d.seq ORDER BY d.seq) AS seqs, array_agg(d.delivery_id ORDER BY d.seq) AS ids
              FROM {schema}.deliveries_of_1(known) d GROUP BY d.event_seq) m ON m.event_seq = u.seq

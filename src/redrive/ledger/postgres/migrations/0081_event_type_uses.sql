@@ -1,0 +1,18 @@
+-- How each event type has been used, which keeps job types private. See ledger/tables/event_type_uses.py. Older
+-- releases keep working, and publish through the functions that have the rule.
+
+CREATE TABLE {schema}.event_type_use (
+  event_type   text     NOT NULL,
+  is_job       smallint NOT NULL,  -- 1 if an internal destination got the event, 0 if a tenant's destination did
+  is_addressed smallint NOT NULL,  -- 1 if the event named its destination
+  writer       bigint   NOT NULL,  -- 0, or a transaction's ID, so that concurrent first uses do not wait for each other
+  PRIMARY KEY (event_type, is_job, is_addressed, writer)
+);
+
+-- Customers choose the types of their examples, so those do not count.
+CREATE TRIGGER event_records_type_use AFTER INSERT ON {schema}.event
+FOR EACH ROW WHEN (new.fan_out > 0 AND new.event_type NOT LIKE 'redrive.%' AND new.event_key NOT LIKE 'redrive/example/%')
+EXECUTE FUNCTION {schema}.record_type_use();
+
+-- Events that named no destination and got no delivery.
+CREATE INDEX event_unrouted ON {schema}.event (event_type, accepted_at) WHERE fan_out = 0 AND destination IS NULL;

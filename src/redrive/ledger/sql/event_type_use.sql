@@ -1,0 +1,15 @@
+-- The recorded uses of event types. See tables/event_type_uses.py.
+
+-- name: type_uses
+SELECT is_job, is_addressed FROM {schema}.event_type_use WHERE event_type = $1::text
+
+-- name: type_use_list
+-- $1 is_job $2 the highest is_addressed
+SELECT DISTINCT event_type FROM {schema}.event_type_use WHERE is_job = $1::integer AND is_addressed <= $2::integer
+
+-- name: type_use_forget_tenants
+DELETE FROM {schema}.event_type_use WHERE event_type = $1::text AND is_job = 0
+
+-- name: type_use_release
+INSERT INTO {schema}.event_type_use (event_type, is_job, is_addressed, writer) VALUES ($1::text, 0, 0, 0)
+ON CONFLICT DO NOTHING

@@ -1,0 +1,204 @@
+"""Customers' endpoints have their own address rules, and cannot call an internal destination."""
+
+import asyncio
+import shutil
+import socket
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from tests.support.cli_rig import ok, receiver, run
+from tests.support.endpoints_rig import CUSTOMER, KEY
+
+from redrive import AddressPolicy, DestinationSettings, Redrive
+from redrive.config.settings import load
+from redrive.errors import ForbiddenAddress
+from redrive.testing import Sandbox
+from redrive.webhooks import endpoint_addresses
+from redrive.webhooks.catalog import PER_REQUEST_HEADERS, DestinationCache
+from redrive.webhooks.observation import Fault
+from redrive.webhooks.sender import Sender, dial, resolver
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-addresses")]
+
+on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
+NODE_SETTINGS = Path(__file__).parents[2] / "examples/node/redrive.toml"
+PUBLIC = "93.184.216.34"
+RANGES = ["127.0.0.0/8", "::1/128", "::ffff:0:0/96", "10.0.0.0/8"]
+
+
+@pytest.fixture(autouse=True)
+def names(monkeypatch):
+    """Replace DNS with a table."""
+    table = dict.fromkeys(("jobs.test", "alias.test", "localhost"), "127.0.0.1") | {"public.test": PUBLIC}
+
+    def lookup(host, port):
+        if host.rstrip(".") not in table:
+            raise socket.gaierror(socket.EAI_NONAME, host)
+        return [table[host.rstrip(".")]]
+
+    for module in (resolver, endpoint_addresses):
+        monkeypatch.setattr(module, "system_lookup", lookup)
+    return table
+
+
+@pytest.fixture
+def dialled(monkeypatch):
+    """Record the sender's connections instead of making them."""
+    addresses = set()
+
+    async def refuse(sock, address, port, until):
+        addresses.add((address, port))
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(dial, "_connect_socket", refuse)
+    return addresses
+
+
+def add_service(saas, url):
+    return saas.app.destinations.add("jobs", DestinationSettings(url, ("jobs.**",), allow_http=True), internal=True)
+
+
+def refusal(call, *arguments, **options):
+    with pytest.raises(ForbiddenAddress) as caught:
+        call(*arguments, **options, actor=CUSTOMER)
+    return caught.value.message, caught.value.hint
+
+
+def test_node_guide_allows_public_endpoints_and_refuses_private_ones(saas, dialled, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copy(NODE_SETTINGS, tmp_path)
+    settings, private_url = load(environ={}), "http://127.0.0.1:3000/admin"
+    saas.app.address_policy = settings.addresses()
+    earlier = saas.acme.create(private_url)
+    saas.app.endpoint_address_policy = settings.endpoint_addresses()
+    for url in (private_url, "https://127.0.0.1/", "https://localhost/", "https://public.test:3000/"):
+        refusal(saas.acme.create, url)
+    for url in ("https://public.test/", "https://alias.test/"):
+        saas.acme.create(url, actor=CUSTOMER)
+    saas.publish()
+    saas.work()
+    monkeypatch.setenv("REDRIVE_SECRET_KEYS", "env:REDRIVE_SECRET_KEY")
+    assert run("destination", "test", earlier.id, "--ledger", saas.url, "-o", "json").error["param"] == "url"
+    assert dialled == {(PUBLIC, 443)}
+
+    add_service(saas, "http://127.0.0.1:3000/jobs")
+    saas.publish("jobs.receipt")
+    saas.work()
+    assert dialled == {(PUBLIC, 443), ("127.0.0.1", 3000)}
+
+
+@pytest.mark.parametrize(
+    ("service", "has_own_rules"), [("127.0.0.1", False), ("jobs.test", False), ("jobs.test", True)]
+)
+def test_no_spelling_of_an_internal_address_is_saved_or_called(saas, dialled, service, has_own_rules):
+    saas.app.address_policy = AddressPolicy.build(RANGES, [3000, 3001], allow_http=True)
+    if has_own_rules:
+        saas.app.endpoint_address_policy = AddressPolicy.build([*RANGES[:1], "::/64", RANGES[-1]], [3000, 3001], True)
+    urls = [f"http://{host}:3000/" for host in (service, "localhost", "127.0.0.2", "[::1]", "[::ffff:127.0.0.1]")]
+    earlier = [saas.acme.create(url) for url in (*urls, "http://alias.test:3000/")]
+    add_service(saas, f"http://{service}:3000/jobs")
+    neighbour = saas.acme.create("http://127.0.0.1:3001/")
+    saas.acme.create("http://10.0.0.1:3000/")
+    for url in urls:
+        refusal(saas.acme.create, url)
+        refusal(saas.acme.update, neighbour, url=url)
+    saas.publish()
+    saas.work()
+    for endpoint in earlier:
+        assert [delivery.status for delivery in saas.acme.deliveries(endpoint).items] == ["failed"]
+        assert saas.app.destinations.test(endpoint.id).observation.fault is Fault.FORBIDDEN
+    assert dialled == {("127.0.0.1", 3001), ("10.0.0.1", 3000)}
+
+
+@on_sqlite
+def test_refusal_equals_that_of_any_private_address(saas):
+    add_service(saas, saas.hooks.url("/jobs"))
+    as_internal = refusal(saas.acme.create, saas.hooks.url("/"))
+    saas.app.endpoint_address_policy = replace(saas.app.address_policy, allowed_private=())
+    assert refusal(saas.acme.create, saas.hooks.url("/")) == as_internal
+
+
+def test_open_connection_is_not_reused_after_an_internal_destination_moves_to_it(saas):
+    async def scenario(jobs):
+        endpoint = saas.acme.create(f"http://alias.test:{saas.hooks.port}/acme")
+        cache, sender = DestinationCache(saas.app.ledger, saas.app.address_policy, signing=saas.app.signing), Sender()
+
+        async def send():
+            cache.invalidate()
+            template, _ = (await cache.load(endpoint.id)).ready(saas.clock())
+            return await sender.send(template.request([b"x"] * (len(PER_REQUEST_HEADERS) + 1), b"{}"))
+
+        try:
+            assert ((await send()).status, sender.connections) == (200, 1)
+            saas.app.destinations.update("jobs", replace(jobs.settings, url=saas.hooks.url("/jobs")))
+            assert (await send()).fault is Fault.FORBIDDEN
+            saas.app.destinations.remove("jobs", reason="unused")
+            assert (await send()).status == 200
+        finally:
+            await sender.close()
+
+    with receiver() as service:
+        saas.app.address_policy = AddressPolicy.build(RANGES, [saas.hooks.port, service.port], allow_http=True)
+        asyncio.run(scenario(add_service(saas, service.url("/jobs"))))
+
+
+@on_sqlite
+def test_private_endpoint_waits_while_the_internal_host_does_not_resolve(saas, names, dialled):
+    saas.app.address_policy = AddressPolicy.build(RANGES)
+    add_service(saas, "https://unknown.test/")
+    for host in ("alias.test", "public.test"):
+        saas.acme.create(f"https://{host}/")
+    saas.publish()
+    saas.work()
+    assert dialled == {(PUBLIC, 443)}
+    names["unknown.test"] = PUBLIC
+    dialled.clear()
+    saas.work(after="30m")
+    assert dialled == {(PUBLIC, 443), ("127.0.0.1", 443)}
+
+
+@on_sqlite
+@pytest.mark.parametrize("source", [None, "environment", "application"])
+def test_check_warns_unless_endpoints_have_their_own_rules(saas, tmp_path, monkeypatch, source):
+    add_service(saas, saas.hooks.url("/jobs"))
+    monkeypatch.chdir(tmp_path)
+    Path("redrive.toml").write_text(NODE_SETTINGS.read_text().replace("endpoint_allowed_private = []", ""))
+    if source == "environment":
+        monkeypatch.setenv("REDRIVE_ENDPOINT_ALLOWED_PORTS", "443")
+    elif source == "application":
+        application = f"redrive.Redrive({saas.url!r}, endpoint_address_policy=redrive.AddressPolicy())"
+        Path("strict_shop.py").write_text(f"import redrive\napp = {application}\n")
+        monkeypatch.syspath_prepend(tmp_path)
+        monkeypatch.setenv("REDRIVE_APP", "strict_shop:app")
+    output = ok("check", "--ledger", saas.url, "--environment", "development", "-o", "json").out
+    sys.modules.pop("strict_shop", None)
+    assert ("127.0.0.1/32" in output) == (source is None)
+
+
+@on_sqlite
+@pytest.mark.parametrize("own", [None, AddressPolicy()])
+def test_worker_warns_unless_endpoints_have_their_own_rules(saas, caplog, own):
+    saas.app.endpoint_address_policy = own
+    saas.work()
+    assert caplog.text.count("127.0.0.0/8") == (own is None)
+
+
+@on_sqlite
+def test_flags_give_endpoints_their_own_rules(saas, monkeypatch):
+    monkeypatch.setenv("REDRIVE_SECRET_KEYS", "env:REDRIVE_SECRET_KEY")
+    command = ("destination", "test", saas.acme.create(saas.hooks.url("/acme")).id, "--ledger", saas.url)
+    flags = ("--endpoint-allow-http", "--endpoint-allowed-ports", str(saas.hooks.port))
+    assert run(*command, *flags, "--allowed-private", "127.0.0.0/8").code
+    ok(*command, *flags, "--endpoint-allowed-private", "127.0.0.0/8")
+    assert len(saas.received()) == 1
+
+
+def test_sandbox_lets_endpoints_reach_its_inbox_and_restores_their_rules():
+    app = Redrive(secret_keys=[KEY], endpoint_address_policy=AddressPolicy())
+    with Sandbox(app) as sandbox:
+        endpoints = app.endpoints("acme")
+        endpoint = endpoints.create(sandbox.inbox().url)
+        assert app.destinations.test(endpoint.id).outcome.status is not None
+    assert app.endpoint_address_policy == AddressPolicy()

@@ -1,0 +1,177 @@
+"""An event type that has been used only for jobs reaches no customer until an admin releases it."""
+
+import json
+from dataclasses import replace
+from subprocess import CalledProcessError
+
+import psycopg
+import pytest
+from tests.support.cli_rig import ok
+from tests.support.earlier_release import Release
+from tests.support.endpoints_rig import CUSTOMER, add_internal
+
+from redrive import Conflict, Event, Forbidden, InvalidInput, Redrive
+from redrive.domain.actor import Actor, Role
+from redrive.errors import LedgerVersion
+from redrive.ledger.lifecycle import event_copies
+from redrive.ledger.tables import destinations, resends
+from redrive.recovery.resend import Resend
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("private-types")]
+
+on_postgres = pytest.mark.parametrize("saas", ["postgres"], indirect=True)
+SQL_JOB = "SELECT redrive.publish('mail.reset', '{}', %s, 'acme', destination => %s)"
+
+
+@pytest.fixture
+def endpoint(saas):
+    return saas.acme.create(saas.hooks.url("/acme"))
+
+
+@pytest.fixture
+def jobs(saas, endpoint):
+    return add_internal(saas)
+
+
+def customer_types(saas, endpoint):
+    return sorted(delivery.event_type for delivery in saas.acme.deliveries(endpoint).items)
+
+
+def unsent(saas, tenant=None):
+    return [blocker.name for blocker in saas.app.insight.health(tenant=tenant).blockers if blocker.code == "unsent"]
+
+
+@pytest.mark.parametrize("history", ["dropped", "addressed", "removed", "erased"])
+def test_job_type_stays_private_and_is_reported_until_it_is_released(saas, endpoint, jobs, history):
+    name = "jobs.reset" if history == "dropped" else "mail.reset"
+    saas.publish(name, "zenith", destination=None if history == "dropped" else "jobs")
+    if history == "dropped":
+        saas.app.destinations.update("jobs", replace(jobs.settings, event_types=("other.**",)), reason="tidying")
+    elif history == "removed":
+        saas.app.destinations.remove("jobs", reason="replaced")
+    elif history == "erased":
+        saas.app.erase_tenant("zenith", reason="request")
+
+    assert saas.publish(name).warning
+    assert saas.publish(name, sequence="order").warning
+    assert (unsent(saas), unsent(saas, "acme"), unsent(saas, "other")) == ([f"http/{name}"], [f"http/{name}"], [])
+    assert not saas.app.plans.preview(Resend(destination=endpoint.id, backfill=True)).copies
+    assert not saas.publish(name, destination=endpoint.id).deliveries
+    assert not customer_types(saas, endpoint)
+
+    assert saas.app.destinations.release_type(name, reason="now public").was_private
+    assert not saas.publish(name).warning
+    assert customer_types(saas, endpoint) == [name]
+    assert f"http/{name}" not in unsent(saas)
+
+
+def test_first_job_protects_the_events_of_the_same_call_and_of_the_next(saas, endpoint, jobs):
+    events = [Event("mail.reset", {}, tenant="acme", destination=target) for target in (None, "jobs", None)]
+    results = saas.app.publish_many([*events, Event("order.paid", {}, tenant="acme")])
+    assert [bool(result.warning) for result in results] == [True, False, True, False]
+    saas.publish("mail.reset")
+    assert customer_types(saas, endpoint) == ["order.paid"]
+
+
+def test_types_that_customers_get_keep_arriving_in_the_same_way(saas, endpoint, jobs):
+    for _ in range(2):
+        assert saas.publish("order.paid").deliveries
+        assert saas.publish("export.done", destination=endpoint.id).deliveries
+        for name in ("order.paid", "export.done"):
+            saas.publish(name, destination="jobs")
+    assert not saas.publish("export.done").deliveries
+
+
+def test_customers_example_does_not_release_a_type(saas, endpoint, jobs):
+    saas.acme.send_example(endpoint, "mail.reset", actor=CUSTOMER)
+    saas.publish("mail.reset", destination="jobs")
+    assert not any(saas.publish("mail.reset", destination=target).deliveries for target in (None, endpoint.id))
+
+
+def test_subscribing_makes_a_leaked_type_private_again(saas, endpoint):
+    (leaked,) = saas.publish("jobs.reset").deliveries
+    saas.work()
+    jobs = add_internal(saas, reason="it is a job")
+    saas.publish("jobs.reset", destination="jobs")
+    saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()))
+    assert not saas.app.plans.preview(Resend(destination=endpoint.id)).copies
+    saas.acme.resend(leaked, actor=CUSTOMER)
+    assert not saas.publish("jobs.reset").deliveries
+
+
+def test_release_needs_an_admin_and_is_audited_and_survives_further_jobs(saas, endpoint, jobs):
+    release = saas.app.destinations.release_type
+    for actor in (CUSTOMER, Actor("ada", Role.APPROVER), Actor("ada", Role.ADMIN, tenants=frozenset({"acme"}))):
+        with pytest.raises(Forbidden):
+            release("mail.reset", reason="public", actor=actor)
+    with pytest.raises(Conflict):
+        release("jobs.reset", reason="public")
+    with pytest.raises(InvalidInput):
+        release("mail.*", reason="public")
+    ok("destination", "release-type", "mail.reset", "--reason", "public", "--yes", "--ledger", saas.url)
+    assert [(entry.target, entry.reason) for entry in saas.audited("event_type.release")] == [("mail.reset", "public")]
+    saas.publish("mail.reset", destination="jobs")
+    saas.publish("mail.reset")
+    assert customer_types(saas, endpoint) == ["mail.reset"]
+
+
+@on_postgres
+def test_first_uses_in_sql_do_not_wait_for_each_other_or_depend_on_a_rollback(saas, endpoint, jobs):
+    notices = []
+    with psycopg.connect(saas.url) as first, psycopg.connect(saas.url, options="-c lock_timeout=5s") as second:
+        first.execute(SQL_JOB, ["1", "jobs"])
+        second.execute(SQL_JOB, ["2", "jobs"])
+        second.commit()
+        first.rollback()
+        first.add_notice_handler(lambda notice: notices.append(notice.severity_nonlocalized))
+        first.execute(SQL_JOB, ["3", None])
+        first.execute(SQL_JOB, ["4", "jobs"])
+        assert first.execute("SELECT count(*) FROM redrive.event_type_use").fetchone() == (1,)
+    assert (notices, customer_types(saas, endpoint)) == (["WARNING"], [])
+
+
+def test_ledger_refuses_a_backfill_that_skips_the_check_as_older_workers_do(saas, endpoint, jobs):
+    saas.publish("mail.reset", destination="jobs")
+    item = resends.ResendItem(saas.publish("mail.reset").event_id, endpoint.id, None)
+
+    def backfill(tx, now):
+        cause = resends.ResendCause(id="backfill", author="ada", reason="testing", attempts=1)
+        event_copies.insert(tx, now, cause, resends.find_event(tx, item), destinations.find(tx, endpoint.id), None)
+
+    with pytest.raises(LedgerVersion):
+        saas.app.ledger.transact_sync(backfill)
+
+
+HISTORY = """
+import os
+from redrive import DestinationSettings, Redrive
+with Redrive(os.environ["REDRIVE_LEDGER"]) as app:
+    app.init()
+    app.destinations.add("customer", DestinationSettings("https://customer.example/"))
+    for name in ("order.paid", "jobs.leaked"):
+        app.publish(name, {})
+    settings = DestinationSettings("https://jobs.example/", ("jobs.**",))
+    app.destinations.add("jobs", settings, internal=True, reason="jobs leaked")
+    app.publish("jobs.reset", {})
+    for name in ("order.paid", "jobs.leaked", "mail.reset"):
+        app.publish(name, {}, destination="jobs")
+"""
+
+
+@pytest.mark.parametrize("backend", ["sqlite", "postgres"])
+def test_upgrade_derives_private_types_and_binds_older_producers(backend, request, tmp_path):
+    url = request.getfixturevalue("database") if backend == "postgres" else f"sqlite:///{tmp_path}/old.db"
+    older = Release("0.8.0", url, tmp_path)
+    older.python(HISTORY)
+    ok("ledger", "migrate", "--ledger", url)
+    older.run("publish", "mail.new", "--event-id", "1", "--destination", "jobs")
+    omission = ("publish", "mail.reset", "--event-id", "2", "-o", "json")
+    if backend == "postgres":
+        assert json.loads(older.run(*omission))["deliveries"] == []
+    else:
+        with pytest.raises(CalledProcessError):
+            older.run(*omission)
+    with Redrive(url) as app:
+        app.destinations.update("jobs", replace(app.destinations.get("jobs").settings, event_types=()), reason="tidy")
+        names = ("order.paid", "order.new", "jobs.leaked", "jobs.reset", "mail.reset", "mail.new")
+        assert [name for name in names if app.publish(name, {}).deliveries] == ["order.paid", "order.new"]
