@@ -28,7 +28,7 @@ class BlockerCode(enum.StrEnum):
     SCHEDULE_STUCK = "schedule_stuck"
     """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
     UNSENT = "unsent"
-    """Events named a destination that does not subscribe to them, so nobody receives them."""
+    """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
     SWEEP_REFUSED = "sweep_refused"
     """A cleanup policy fails its check, for example after a migration, and so deletes nothing."""
     PAUSED = "paused"

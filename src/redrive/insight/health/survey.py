@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
@@ -91,6 +91,8 @@ def survey_health(
             survey.add_stuck_schedules()
         if sources.has_unsent_events:
             survey.add_unsent_events()
+        if sources.has_unsent_jobs:
+            survey.add_unsent_jobs()
         survey.add_refused_sweeps()
         survey.add_overdue_erasures()
         survey.add_unreachable_batches()
@@ -306,6 +308,13 @@ class _Survey:
             scope = CauseScope("destination", events.destination_id, events.tenant or None)
             cause = Cause(BlockerCode.UNSENT, severity, scope, events.since_at, partial(wording.unsent, events))
             self.blockers.add(cause, Count(events.size, is_truncated))
+
+    def add_unsent_jobs(self) -> None:
+        """Add the private event types whose events had no internal destination to go to."""
+        for jobs in unsent.list_unsent_jobs(self._tx, self._now, self._tenant):
+            scope = CauseScope("handler", HTTP_JOB_PREFIX + jobs.event_type)
+            cause = Cause(BlockerCode.UNSENT, WARNING, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
+            self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
     def add_refused_sweeps(self) -> None:
         """Add the cleanup policies whose sweeps cannot start, and so leave no delivery to find."""

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import runs_user_code
-from redrive.domain.internal import NO_OWNER, destination_arguments
+from redrive.domain.internal import NO_OWNER, destination_arguments, release_command
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
@@ -26,7 +26,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
-from redrive.ledger.stats.unsent import UnsentEvents
+from redrive.ledger.stats.unsent import UnsentEvents, UnsentJobs
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tables.watches import QueueStall
@@ -265,6 +265,14 @@ def unsent(events: UnsentEvents) -> Wording:
         return Wording(f"{summary}, which was removed", "publish them to another destination")
     command = f"redrive resend --backfill --destination {events.destination_id} --since {format_iso(events.since_at)}"
     return Wording(summary, "subscribe it to the type, then backfill them", command)
+
+
+def unsent_jobs(jobs: UnsentJobs) -> Wording:
+    return Wording(
+        f"{jobs.event_type} events without a destination were not sent, because the type has been used only for jobs",
+        "publish them to an internal destination with new event IDs; only if they are for customers, "
+        f"run {release_command(jobs.event_type)}",
+    )
 
 
 def stuck_schedule(schedule: StuckSchedule) -> Wording:
