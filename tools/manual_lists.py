@@ -54,6 +54,7 @@ AUDIT_DETAILS = {
     "endpoint.example endpoint.recover endpoint.resend endpoint.resume": "Destination ID | The delivery, or the counts",
     "endpoint.template": "`endpoints` | The template, without its event catalog",
     "event.payload_erased": "Event ID |",
+    "event_type.release": "Event type | Whether the type is private",
     "event_type.schema": "Event type | The schema",
     "gate.paused gate.resumed": "Limit scope, such as `tenant acme` | The end time, and whether deliveries age",
     "gate.trial_requested": "Destination with an open circuit breaker |",
