@@ -70,6 +70,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "secret_keys": [(f"env:{c},file:/key", (f"env:{c}", "file:/key")) for c in "ABCDE"],
 }
 
+VALUES |= {f"endpoint_{name}": VALUES[name] for name in ("allowed_private", "allowed_ports", "allow_http")}
 TABLES = {
     "limits",
     "breaker",

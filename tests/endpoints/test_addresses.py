@@ -8,11 +8,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.support.api_rig import ApiUser
 from tests.support.cli_rig import ok, receiver, run
 from tests.support.endpoints_rig import CUSTOMER, KEY
+from tests.support.portal_rig import Visitor, errors
 
 from redrive import AddressPolicy, DestinationSettings, Redrive
+from redrive.api import Api
 from redrive.config.settings import load
+from redrive.domain.actor import Role
 from redrive.errors import ForbiddenAddress
 from redrive.testing import Sandbox
 from redrive.webhooks import endpoint_addresses
@@ -118,6 +122,15 @@ def test_refusal_equals_that_of_any_private_address(saas):
     as_internal = refusal(saas.acme.create, saas.hooks.url("/"))
     saas.app.endpoint_address_policy = replace(saas.app.address_policy, allowed_private=())
     assert refusal(saas.acme.create, saas.hooks.url("/")) == as_internal
+
+
+@on_sqlite
+def test_portal_and_api_refuse_an_internal_address(saas):
+    url = add_service(saas, saas.hooks.url("/jobs")).settings.url
+    assert list(errors(Visitor(saas.app).post("/endpoints/new", url=url))) == ["url"]
+    token = saas.app.tokens.create("ada", Role.CUSTOMER, tenants=["acme"])[0]
+    ApiUser(Api(saas.app, read_config=False), token).post("/endpoints", 422, url=url)
+    assert not saas.acme.list()
 
 
 def test_open_connection_is_not_reused_after_an_internal_destination_moves_to_it(saas):
