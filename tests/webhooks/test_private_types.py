@@ -82,6 +82,17 @@ def test_types_that_customers_get_keep_arriving_in_the_same_way(saas, endpoint, 
     assert not saas.publish("export.done").deliveries
 
 
+def test_erasing_the_first_recipient_of_a_type_does_not_take_it_from_the_others(saas, endpoint, jobs):
+    saas.zenith.create(saas.hooks.url("/zenith"))
+    for name in ("order.paid", "order.sent"):
+        saas.publish(name, "zenith")
+    saas.publish("order.paid")
+    saas.publish("order.sent", destination="jobs")
+    saas.app.erase_tenant("zenith", reason="request")
+    saas.publish("order.paid", destination="jobs")
+    assert all(saas.publish(name).deliveries for name in ("order.paid", "order.sent"))
+
+
 def test_customers_example_does_not_release_a_type(saas, endpoint, jobs):
     saas.acme.send_example(endpoint, "mail.reset", actor=CUSTOMER)
     saas.publish("mail.reset", destination="jobs")

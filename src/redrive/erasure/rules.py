@@ -46,7 +46,7 @@ STEPS: Final = (
         "identity delivery delivery_state attempt generation transition dead_letter repeat repeat_count pending_key "
         "job_result job_progress job_options order_member order_queue foreign_letter error_stack",
     ),
-    ErasureStep("events", work.erase_events, "event"),
+    ErasureStep("events", work.erase_events, "event event_type_use"),
     ErasureStep("replays", replays.erase_replays, "redrive redrive_item"),
     ErasureStep("shared_replays", replays.redact_shared_replays),
     ErasureStep(
@@ -63,7 +63,7 @@ STEPS: Final = (
 _EXEMPT_TABLES: Final = {
     "the erasure's own record, which the report names": "tenant_erasure",
     "the application's configuration": "policy handler idempotent_handler event_schema endpoint_template job_schedule "
-    "job_occurrence version_schema event_type_use",
+    "job_occurrence version_schema",
     "totals of all tenants": "rejection handler_period worker_minute",
     "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup",
     "the state of the ledger and its workers": "ledger ledger_feature schema_migration retention maintenance worker "

@@ -15,6 +15,7 @@ from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.maintenance import deletion
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import event_type_uses
 from redrive.ledger.tables.counters import OTHER
 from redrive.ledger.tx import Tx, int_array
 
@@ -107,7 +108,8 @@ def _stop(tx: Tx, now: int, erasure: ErasureState, deliveries: dict[int, _Tenant
 
 
 def erase_events(tx: Tx, now: int, erasure: ErasureState) -> bool:
-    """Delete the tenant's events that have no deliveries left."""
+    """Delete the tenant's events that have no deliveries left, and the event types that only it has used."""
+    event_type_uses.erase_tenant(tx, erasure.tenant)
     events = [event for (event,) in tx.rows(sql("erase_events_next"), (erasure.tenant, erasure.chunk))]
     if events:
         erasure.count("events", deletion.erase_events(tx, now, events))

@@ -66,11 +66,15 @@ def refuse_unrouted_jobs(tx: Tx, former_filters: Sequence[str]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class ReleasedEventType(Record):
-    """An event type that tenants' destinations and endpoints may now get."""
+    """An event type that tenants' destinations and endpoints may now get.
+
+    Attributes:
+        event_type: The released type.
+        was_private: Whether the type had been used only for jobs.
+    """
 
     event_type: str
     was_private: bool
-    """Whether the type had been used only for jobs."""
 
 
 def release_type(tx: Tx, now: int, event_type: str, actor: str, reason: str) -> ReleasedEventType:

@@ -42,3 +42,9 @@ def release(tx: Tx, event_type: str) -> None:
     """Let tenants get a type, even if it is used for jobs again."""
     tx.run(sql("type_use_release"), (event_type,))
     bump_revision(tx)
+
+
+def erase_tenant(tx: Tx, tenant: str) -> None:
+    """Delete the types that only this tenant has used, because their names may identify it. No type becomes private."""
+    tx.run(sql("type_use_share"), (tenant,))
+    tx.run(sql("type_use_erase"), (tenant,))

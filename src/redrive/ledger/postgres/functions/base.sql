@@ -284,22 +284,26 @@ END
 $$;
 
 -- Record the first use of an event's type. See tables/event_type_uses.py. This and is_private_type are SECURITY DEFINER
--- so that no role needs a new grant.
+-- so that no role needs a new grant. They run with the planner settings of their callers.
 CREATE OR REPLACE FUNCTION {schema}.record_type_use() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
     RETURN NULL;
   ELSIF NEW.destination IS NULL THEN  -- only an admin can change who gets these, which updates the record
-    PERFORM FROM {schema}.event_type_use u WHERE u.event_type = NEW.event_type AND u.is_addressed = 0;
+    PERFORM FROM {schema}.event_type_use u
+    WHERE u.event_type = NEW.event_type AND u.is_addressed = 0 AND u.tenant || '' IN ('', NEW.tenant);
   ELSE
     PERFORM FROM {schema}.event_type_use u
-    WHERE u.event_type = NEW.event_type AND u.is_addressed = 1
+    WHERE u.event_type = NEW.event_type AND u.is_addressed = 1 AND u.tenant || '' IN ('', NEW.tenant)
       AND u.is_job = (SELECT (d.tenant = '')::int FROM {schema}.destination d WHERE d.destination_id = NEW.destination);
   END IF;
   IF NOT FOUND THEN
     INSERT INTO {schema}.event_type_use
-    SELECT NEW.event_type, (d.handler <> 'webhook')::int, (NEW.destination IS NOT NULL)::int, txid_current()
+    SELECT NEW.event_type, (d.handler <> 'webhook')::int, (NEW.destination IS NOT NULL)::int,
+           CASE WHEN d.handler = 'webhook' AND NOT EXISTS (
+             SELECT FROM {schema}.event_type_use u WHERE u.event_type = NEW.event_type AND u.tenant <> NEW.tenant
+           ) THEN NEW.tenant ELSE '' END, txid_current()
     FROM {schema}.delivery d WHERE d.event_seq = NEW.event_seq LIMIT 1
     ON CONFLICT DO NOTHING;
   END IF;
@@ -310,12 +314,16 @@ $$;
 -- The rule of is_private in tables/event_type_uses.py.
 CREATE OR REPLACE FUNCTION {schema}.is_private_type(type_name text, addressed boolean, has_new_job boolean)
 RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  RETURN NOT starts_with(type_name, 'redrive.')
-    AND (has_new_job OR EXISTS (SELECT FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 1))
-    AND NOT EXISTS (SELECT FROM {schema}.event_type_use u
-                    WHERE u.event_type = type_name AND u.is_job = 0 AND u.is_addressed <= addressed::int);
+  IF NOT has_new_job THEN
+    PERFORM FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 1;
+    IF NOT FOUND THEN
+      RETURN false;
+    END IF;
+  END IF;
+  PERFORM FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 0 AND u.is_addressed <= addressed::int;
+  RETURN NOT FOUND AND NOT starts_with(type_name, 'redrive.');
 END
 $$;
 

@@ -29,7 +29,12 @@ DECLARE
   over     record;
   flagged  bigint := 0;
   unsent   record;
+  of_type  record;
+  has_new_job boolean;
+  private  text[];                         -- the types that tenants must not get by subscription
+  private_addressed text[];                -- and those that they must not get even if an event names their destination
   withheld bigint[];                       -- seqs of the events of private types that have no recipient
+  withheld_types text[];
   explanation text;
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
@@ -40,6 +45,22 @@ BEGIN
   IF mode & 12 > 0 THEN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
   END IF;
+  FOR of_type IN
+    SELECT h.type, array_remove(array_agg(h.target), NULL) AS targets
+    FROM json_to_recordset(heads::json) AS h (type text, target text) GROUP BY h.type
+  LOOP
+    has_new_job := false;
+    IF n > 1 AND of_type.targets <> '{}' THEN  -- a job protects the other events of its call
+      has_new_job := EXISTS (SELECT FROM {schema}.destination d
+                             WHERE d.tenant = '' AND d.destination_id = ANY (of_type.targets) AND strpos(d.name, '~') = 0);
+    END IF;
+    IF {schema}.is_private_type(of_type.type, false, has_new_job) THEN
+      private := private || of_type.type;
+      IF of_type.targets <> '{}' AND {schema}.is_private_type(of_type.type, true, has_new_job) THEN
+        private_addressed := private_addressed || of_type.type;
+      END IF;
+    END IF;
+  END LOOP;
   LOOP
     verdicts := NULL;
     BEGIN
@@ -61,13 +82,6 @@ BEGIN
         SELECT s.filter FROM {schema}.destination d,
              LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
         WHERE d.tenant = ''
-      ), private AS MATERIALIZED (   -- a job in the same call counts too
-        SELECT k.type, k.is_addressed
-        FROM (SELECT a.type, a.target IS NOT NULL AS is_addressed FROM audience a GROUP BY 1, 2 OFFSET 0) k
-        WHERE {schema}.is_private_type(k.type, k.is_addressed, n > 1 AND k.type IN (
-          SELECT a.type FROM audience a
-          WHERE (SELECT d.tenant = '' AND strpos(d.name, '~') = 0 FROM {schema}.destination d
-                 WHERE d.destination_id = a.target)))
       ), subscriber AS MATERIALIZED (
         SELECT a.audience, d.destination_id, d.scope, d.enabled, d.policy_version, d.max_attempts, d.max_age, x.handler,
                {schema}.route_of(x.handler, a.version) AS route,
@@ -83,7 +97,7 @@ BEGIN
           WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
                AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
-          WHEN d.tenant <> '' AND (a.type, a.target IS NOT NULL) IN (TABLE private) THEN false
+          WHEN d.tenant <> '' AND a.type = ANY (CASE WHEN a.target IS NULL THEN private ELSE private_addressed END) THEN false
           WHEN a.target IS NULL AND strpos(d.settings, '"channels":') > 0
                AND (d.settings::jsonb -> 'channels' ?| coalesce(string_to_array(a.channels, ' '), '{}')) IS FALSE THEN false
           ELSE coalesce((SELECT bool_or({schema}.filter_matches(s.filter, a.type)) FROM {schema}.subscription s
@@ -138,11 +152,8 @@ BEGIN
         FROM made i ORDER BY i.seq
       )
       SELECT (SELECT array_agg(h.event_seq ORDER BY h.o) FROM head h), (SELECT array_agg(new.event_seq) FROM new),
-             array_agg(i.event_seq), array_agg(i.seq), array_agg(i.delivery_id),
-             (SELECT array_agg(h.event_seq) FROM head h
-              WHERE ((h.type, h.target IS NOT NULL) IN (TABLE private)) IS TRUE
-                AND h.audience NOT IN (SELECT f.audience FROM fan f))
-      INTO dealt, fresh, made_events, made_seqs, made_ids, withheld
+             array_agg(i.event_seq), array_agg(i.seq), array_agg(i.delivery_id)
+      INTO dealt, fresh, made_events, made_seqs, made_ids
       FROM made i;
       IF coalesce(cardinality(fresh), 0) < n THEN
         fresh := coalesce(fresh, '{}');
@@ -211,12 +222,15 @@ BEGIN
     PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
   END IF;
   -- The Python library logs its own warning.
-  IF withheld IS NOT NULL THEN
-    withheld := ARRAY(SELECT unnest(withheld) INTERSECT SELECT unnest(fresh));
+  IF private IS NOT NULL AND fresh IS DISTINCT FROM made_events THEN
+    SELECT array_agg(h.seq), array_agg(DISTINCT h.type) INTO withheld, withheld_types
+    FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
+    WHERE h.type = ANY (CASE WHEN h.target IS NULL THEN private ELSE private_addressed END)
+      AND (h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))) IS TRUE;
     IF heads::json -> 0 ->> 'explain' = 'true' THEN
       explanation := 'private';
     ELSE
-      FOR unsent IN SELECT DISTINCT e.event_type FROM {schema}.event e WHERE e.event_seq = ANY (withheld) LOOP
+      FOR unsent IN SELECT unnest(withheld_types) AS event_type LOOP
         RAISE WARNING 'redrive: % was not sent, because the type has been used only for jobs', unsent.event_type
           USING HINT = 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
                        || 'redrive destination release-type ' || unsent.event_type || ' --reason TEXT';
