@@ -283,30 +283,37 @@ BEGIN
 END
 $$;
 
--- Record the first use of an event's type. See tables/event_type_uses.py. This and is_private_type are SECURITY DEFINER
+-- Record the first uses of event types. See tables/event_type_uses.py. This and is_private_type are SECURITY DEFINER
 -- so that no role needs a new grant. They run with the planner settings of their callers.
 CREATE OR REPLACE FUNCTION {schema}.record_type_use() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  first_use record;
 BEGIN
   IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
     RETURN NULL;
-  ELSIF NEW.destination IS NULL THEN  -- only an admin can change who gets these, which updates the record
-    PERFORM FROM {schema}.event_type_use u
-    WHERE u.event_type = NEW.event_type AND u.is_addressed = 0 AND u.tenant || '' IN ('', NEW.tenant);
-  ELSE
-    PERFORM FROM {schema}.event_type_use u
-    WHERE u.event_type = NEW.event_type AND u.is_addressed = 1 AND u.tenant || '' IN ('', NEW.tenant)
-      AND u.is_job = (SELECT (d.tenant = '')::int FROM {schema}.destination d WHERE d.destination_id = NEW.destination);
   END IF;
-  IF NOT FOUND THEN
+  FOR first_use IN
+    SELECT e.event_type, e.tenant, e.destination, e.event_seq FROM published e
+    WHERE e.fan_out > 0 AND e.event_type NOT LIKE 'redrive.%'
+      AND e.event_key NOT LIKE 'redrive/example/%'  -- customers choose the types of their examples
+      AND NOT EXISTS (
+        SELECT FROM {schema}.event_type_use u
+        WHERE u.event_type = e.event_type AND u.is_addressed = (e.destination IS NOT NULL)::int
+          AND u.tenant || '' IN ('', e.tenant)
+          -- Only an admin can change who gets an event without a destination, and that updates the record.
+          AND (e.destination IS NULL OR u.is_job = (SELECT (d.tenant = '')::int FROM {schema}.destination d
+                                                    WHERE d.destination_id = e.destination))
+        OFFSET 0)
+  LOOP
     INSERT INTO {schema}.event_type_use
-    SELECT NEW.event_type, (d.handler <> 'webhook')::int, (NEW.destination IS NOT NULL)::int,
+    SELECT first_use.event_type, (d.handler <> 'webhook')::int, (first_use.destination IS NOT NULL)::int,
            CASE WHEN d.handler = 'webhook' AND NOT EXISTS (
-             SELECT FROM {schema}.event_type_use u WHERE u.event_type = NEW.event_type AND u.tenant <> NEW.tenant
-           ) THEN NEW.tenant ELSE '' END, txid_current()
-    FROM {schema}.delivery d WHERE d.event_seq = NEW.event_seq LIMIT 1
+             SELECT FROM {schema}.event_type_use u WHERE u.event_type = first_use.event_type AND u.tenant <> first_use.tenant
+           ) THEN first_use.tenant ELSE '' END, txid_current()
+    FROM {schema}.delivery d WHERE d.event_seq = first_use.event_seq LIMIT 1
     ON CONFLICT DO NOTHING;
-  END IF;
+  END LOOP;
   RETURN NULL;
 END
 $$;

@@ -10,10 +10,8 @@ CREATE TABLE {schema}.event_type_use (
   PRIMARY KEY (event_type, is_job, is_addressed, tenant, writer)
 );
 
--- Customers choose the types of their examples, so those do not count.
-CREATE TRIGGER event_records_type_use AFTER INSERT ON {schema}.event
-FOR EACH ROW WHEN (new.fan_out > 0 AND new.event_type NOT LIKE 'redrive.%' AND new.event_key NOT LIKE 'redrive/example/%')
-EXECUTE FUNCTION {schema}.record_type_use();
+CREATE TRIGGER event_records_type_use AFTER INSERT ON {schema}.event REFERENCING NEW TABLE AS published
+FOR EACH STATEMENT EXECUTE FUNCTION {schema}.record_type_use();
 
 -- Events that named no destination and got no delivery.
 CREATE INDEX event_unrouted ON {schema}.event (event_type, accepted_at) WHERE fan_out = 0 AND destination IS NULL;
