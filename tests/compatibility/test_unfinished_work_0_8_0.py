@@ -49,12 +49,14 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             assert app.tokens.authenticate(session, source="portal").read_only
 
             with shop["build"](clock=clock)[0] as web:  # accepts the recorded URL, and sends nothing
-                web.address_policy = AddressPolicy.build(
-                    ["127.0.0.0/8"], [urlsplit(endpoint["url"]).port], allow_http=True
+                web.endpoint_address_policy = AddressPolicy.build(
+                    ["127.0.0.1/32"], [urlsplit(endpoint["url"]).port], allow_http=True
                 )
                 options = {"event_types": ["task.*"], "channels": ["project-1"], "idempotency_key": "sign-up"}
                 assert web.endpoints("acme").create(endpoint["url"], **options).id == endpoint["id"]
 
+            # The endpoint shares its receiver with the internal destination, which needs an explicit exemption.
+            app.endpoint_address_policy = AddressPolicy.build(["127.0.0.1/32"], [server.port], allow_http=True)
             app.endpoints("acme").update(endpoint["id"], url=server.url("/200"))
             for destination in app.destinations.list():
                 if destination.name in ("jobs", "orders"):

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from tests.support.endpoints_rig import add_internal
 
 from redrive import ConfigError, DestinationSettings
 
@@ -87,7 +88,7 @@ def test_template_cannot_have_two_recipients(saas):
 
 def test_internal_destination_gets_each_notice_with_the_endpoints_tenant(saas):
     saas.configure(notify_destination="jobs", **TEMPLATE)
-    saas.app.destinations.add("jobs", DestinationSettings(saas.hooks.url("/jobs"), allow_http=True), internal=True)
+    add_internal(saas, event_types=())
     respond(saas, saas.acme.create(saas.hooks.url("/broken")), 500, 500, 500, 500, 200, 410)
     saas.work(after=1)
     assert [(path, body["tenant"], body["data"]["status"]) for path, _, body in notices(saas)] == [

@@ -46,7 +46,8 @@ class Publication:
         event_id: The event's ``evt_`` ID.
         created: False if the event had already been published.
         deliveries: One ``dlv_`` ID per destination that was subscribed when the event was first published.
-        warning: Why nobody receives a new event that names a ``destination``, and how to send it. Otherwise None.
+        warning: Why nobody receives a new event that names a ``destination`` or has a private type, and how to send
+            it. Otherwise None.
     """
 
     event_id: str
