@@ -14,10 +14,18 @@ RETENTION_RAN = "`redrive status -o json`: retention.ran_at was None, and is "
 """A difference, with a varying time, because burst workers now run retention."""
 
 
+def exempt_shared_receiver(program: Path) -> None:
+    """Take the changelog's required action for an endpoint that has the address and port of an internal destination."""
+    exemption = 'endpoint_address_policy=AddressPolicy.build(["127.0.0.1/32"], [PORT], allow_http=True)'
+    program.write_text(program.read_text().replace(" address_policy=", f" {exemption}, address_policy="))
+
+
 def check(release: str, folder: Path, ledger: str) -> None:
     """Play the release's session with its own files on an empty ledger."""
     before = transcript.read(HERE / release / "session.txt")
     transcript.lay_out(HERE / release, folder)
+    if release == "0.8.0":
+        exempt_shared_receiver(folder / "shop.py")
     now = transcript.play([step.command for step in before], folder, SOURCE, {"REDRIVE_LEDGER": ledger})
     missed = [
         text
