@@ -61,7 +61,8 @@ REDRIVE_MODULES: Final = (
     "redrive.scheduling.scheduler",
     "redrive.webhooks.guard",
     "redrive.webhooks.outcomes",
-    "redrive.worker.jobs",
+    "redrive.worker.context",
+    "redrive.worker.outcomes",
 )
 """Each must exist, and must not import one of the stateful modules, even indirectly."""
 _STATEFUL_MODULES: Final = ("redrive.process.failpoint", "redrive.process.fork")
