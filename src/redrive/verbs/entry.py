@@ -87,8 +87,9 @@ class VerbsMixin(ReportsWrongTypes):
         if tenant is None and ids is _OMITTED:  # released programs rely on this form
             advice = "check for a missing value, or omit the argument"
             warnings.warn(f"recover(tenant=None) selects every tenant: {advice}", RuntimeWarning, stacklevel=3)
-            tenant = _OMITTED
-        context, listed_ids, tenant = self._select(ids, _optional(tenant, "tenant"), actor)
+        else:
+            tenant = _optional(tenant, "tenant")
+        context, listed_ids, tenant = self._select(ids, tenant, actor)
         keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
         options = selection.check_filters("recover", keywords)
         options.update(
