@@ -141,6 +141,19 @@ def test_first_uses_in_sql_do_not_wait_for_each_other_or_depend_on_a_rollback(sa
     assert (notices, customer_types(saas, endpoint)) == (["WARNING"], [])
 
 
+@on_postgres
+def test_transaction_that_cannot_see_the_first_job_does_not_release_its_type(saas, endpoint, jobs):
+    with psycopg.connect(saas.url) as conn:
+        conn.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        conn.execute("SELECT 1")
+        saas.publish("mail.reset", destination="jobs")
+        conn.execute(SQL_JOB, ["1", None])
+    assert saas.publish("mail.reset").warning
+    assert unsent(saas) == ["http/mail.reset"]
+    saas.app.erase_tenant("acme", reason="request")
+    assert saas.app.destinations.release_type("mail.reset", reason="now public").was_private
+
+
 def test_ledger_refuses_a_backfill_that_skips_the_check_as_older_workers_do(saas, endpoint, jobs):
     saas.publish("mail.reset", destination="jobs")
     item = resends.ResendItem(saas.publish("mail.reset").event_id, endpoint.id, None)

@@ -289,7 +289,7 @@ def check(session: CliSession) -> int | None:
             findings += _check_endpoint_addresses(app)
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
-        session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
+        session.out.note("size, secrets and addresses were not checked; fix the failures and run redrive check again")
     has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
     rollback_limit = None
     if has_schema:

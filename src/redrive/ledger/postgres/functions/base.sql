@@ -289,6 +289,7 @@ CREATE OR REPLACE FUNCTION {schema}.record_type_use() RETURNS trigger LANGUAGE p
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   first_use record;
+  now_us    constant bigint := extract(epoch FROM clock_timestamp()) * 1000000;
 BEGIN
   IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
     RETURN NULL;
@@ -310,7 +311,7 @@ BEGIN
     SELECT first_use.event_type, (d.handler <> 'webhook')::int, (first_use.destination IS NOT NULL)::int,
            CASE WHEN d.handler = 'webhook' AND NOT EXISTS (
              SELECT FROM {schema}.event_type_use u WHERE u.event_type = first_use.event_type AND u.tenant <> first_use.tenant
-           ) THEN first_use.tenant ELSE '' END, txid_current()
+           ) THEN first_use.tenant ELSE '' END, now_us
     FROM {schema}.delivery d WHERE d.event_seq = first_use.event_seq LIMIT 1
     ON CONFLICT DO NOTHING;
   END LOOP;
@@ -322,14 +323,15 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.is_private_type(type_name text, addressed boolean, has_new_job boolean)
 RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  first_job_at bigint := (SELECT min(u.used_at) FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 1);
 BEGIN
-  IF NOT has_new_job THEN
-    PERFORM FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 1;
-    IF NOT FOUND THEN
-      RETURN false;
-    END IF;
+  IF first_job_at IS NULL AND NOT has_new_job THEN
+    RETURN false;
   END IF;
-  PERFORM FROM {schema}.event_type_use u WHERE u.event_type = type_name AND u.is_job = 0 AND u.is_addressed <= addressed::int;
+  PERFORM FROM {schema}.event_type_use u
+  WHERE u.event_type = type_name AND u.is_job = 0 AND u.is_addressed <= addressed::int
+    AND (u.used_at > first_job_at) IS NOT TRUE;
   RETURN NOT FOUND AND NOT starts_with(type_name, 'redrive.');
 END
 $$;

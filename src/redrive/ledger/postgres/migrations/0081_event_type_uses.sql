@@ -6,8 +6,8 @@ CREATE TABLE {schema}.event_type_use (
   is_job       smallint NOT NULL,  -- 1 if an internal destination got the event, 0 if a tenant's destination did
   is_addressed smallint NOT NULL,  -- 1 if the event named its destination
   tenant       text     NOT NULL,  -- the first tenant that got the type; empty for all later ones, jobs and releases
-  writer       bigint   NOT NULL,  -- 0, or a transaction's ID, so that concurrent first uses do not wait for each other
-  PRIMARY KEY (event_type, is_job, is_addressed, tenant, writer)
+  used_at      bigint   NOT NULL,  -- 0 for history and releases; in the key, so that first uses do not wait for each other
+  PRIMARY KEY (event_type, is_job, is_addressed, tenant, used_at)
 );
 
 CREATE TRIGGER event_records_type_use AFTER INSERT ON {schema}.event REFERENCING NEW TABLE AS published

@@ -6,8 +6,8 @@ CREATE TABLE event_type_use (
   is_job       INTEGER NOT NULL,  -- 1 if an internal destination got the event, 0 if a tenant's destination did
   is_addressed INTEGER NOT NULL,  -- 1 if the event named its destination
   tenant       TEXT    NOT NULL,  -- the first tenant that got the type; empty for all later ones, jobs and releases
-  writer       INTEGER NOT NULL,  -- always 0; PostgreSQL has concurrent writers
-  PRIMARY KEY (event_type, is_job, is_addressed, tenant, writer)
+  used_at      INTEGER NOT NULL,  -- always 0; only PostgreSQL has concurrent uses to order
+  PRIMARY KEY (event_type, is_job, is_addressed, tenant, used_at)
 ) STRICT, WITHOUT ROWID;
 
 -- Customers choose the types of their examples, so those do not count.
