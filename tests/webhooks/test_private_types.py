@@ -143,6 +143,8 @@ def test_first_uses_in_sql_do_not_wait_for_each_other_or_depend_on_a_rollback(sa
 
 @on_postgres
 def test_transaction_that_cannot_see_the_first_job_does_not_release_its_type(saas, endpoint, jobs):
+    saas.publish("order.paid")
+    saas.publish("jobs.other")
     with psycopg.connect(saas.url) as conn:
         conn.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         conn.execute("SELECT 1")

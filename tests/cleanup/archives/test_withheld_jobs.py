@@ -222,6 +222,21 @@ def test_tenant_erasure_waits_for_a_decision_on_another_tenants_file(swept: Swep
         assert (app.erase_tenant("acme", reason="closed", wait=0).state, removed) == ("done", ["f2"])
 
 
+def test_path_that_most_rows_share_is_protected_and_check_warns_of_it(swept: Swept, caplog: Any) -> None:
+    add_files(swept, 30)
+    upload_again(swept, 1)
+    swept.do("ALTER TABLE note ADD title TEXT", "ALTER TABLE note ADD user_id INTEGER")
+    job = {"handler": "remove", "columns": ["path", "title", "user_id"]}
+    swept.do("UPDATE note SET title = path, path = 'stock', user_id = 1")
+    with swept.app(notes={**ARCHIVED, "after_delete": job}) as app:
+        assert [finding.stops for finding in app.sweeps.check() if "note(path)" in str(finding)] == [False]
+        removed, _ = record_jobs(app), run_sweep(app)
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == ([], 30)
+    assert any("note(path)" in message and "note(title)" in message for message in caplog.messages)
+    assert "user_id" not in caplog.text
+
+
 def test_check_warns_of_a_large_table_without_an_index(swept: Swept, monkeypatch: Any) -> None:
     monkeypatch.setattr("redrive.cleanup.setup.archive_check._SMALL_TABLE_ROWS", 1)
     add_files(swept)

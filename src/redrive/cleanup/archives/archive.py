@@ -33,7 +33,7 @@ from redrive.cleanup.archive_storage.archive_store import (
 )
 from redrive.cleanup.archives.archive_access import can_protect, prepare_batch
 from redrive.cleanup.archives.archive_originals import changeable_tables, revert_changes
-from redrive.cleanup.archives.reuse_lookups import ReusePlanner
+from redrive.cleanup.archives.reuse_lookups import ReusePlanner, select_lookups
 from redrive.cleanup.catalog.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_tables import ARCHIVE
@@ -298,9 +298,8 @@ def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
 def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.ReuseLookup]:
     """Yield the lookups of a policy's jobs in columns other than keys, which may lack an index."""
     for job in resolve_jobs(catalog, graph):
-        for lookup in ReusePlanner.read(catalog, graph, job.table or graph.root.table).plan(job.columns):
-            if not lookup.is_key and (job.check_reuse is True or lookup.fields[0] in (job.check_reuse or ())):
-                yield lookup
+        lookups = ReusePlanner.read(catalog, graph, job.table or graph.root.table).plan(job.columns)
+        yield from (lookup for lookup in select_lookups(catalog, lookups, job.check_reuse) if not lookup.is_key)
 
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:

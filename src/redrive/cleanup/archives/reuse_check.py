@@ -6,16 +6,17 @@ Each lookup reads its table and its archive once for all the jobs, and locks no 
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import Layout, Part, live_columns, lossless_text, use_exact_text
 from redrive.cleanup.archive_storage.archive_index import archived_keys
 from redrive.cleanup.archive_storage.outbox import OutboxEntry, ReuseLookup
+from redrive.cleanup.archives.reuse_lookups import select_lookups
 from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_values import Row, export_value
@@ -25,10 +26,6 @@ from redrive.cleanup.selection.target import SweptDatabase
 
 _ARCHIVE_TIMEOUT: Final = "10min"
 """Allows a scan of an archive that ``sweep install`` has not indexed for these jobs yet."""
-_SAMPLE_ROWS: Final = 1000
-_MAX_CATEGORIES: Final = 20
-_MIN_ROWS_PER_CATEGORY: Final = 10
-_DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
 _NOT_COMPARABLE: Final = ("22", "23", "42883")
 """The SQLSTATE prefixes of a value that a changed type or domain rejects, and of a type without equality."""
 _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
@@ -37,14 +34,13 @@ _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
 def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, str]:
     """Return the reason to withhold each job that has one, by idempotency key. The entries must be of one ``kind``."""
     setting, lookups = _setting(policy, entries[0]), entries[0].lookups
-    if not isinstance(setting, bool):
-        lookups = tuple(lookup for lookup in lookups if set(lookup.fields) & set(setting))
     if not (setting and lookups):
         return {}
     # With one snapshot, a row that is being archived or restored is seen in one place or the other.
     with target.read_transaction(statement_ms=policy.statement_timeout, snapshot=True) as db, lossless_text(db):
         use_exact_text(db)
-        return _ReuseCheck(db, entries).run(lookups, is_explicit=setting is not True)
+        catalog = SchemaCatalog(db)
+        return _ReuseCheck(catalog, entries).run(select_lookups(catalog, lookups, setting))
 
 
 def _setting(policy: RetentionPolicy, entry: OutboxEntry) -> bool | tuple[str, ...]:
@@ -58,47 +54,25 @@ def _setting(policy: RetentionPolicy, entry: OutboxEntry) -> bool | tuple[str, .
 
 
 class _ReuseCheck:
-    def __init__(self, db: Connection, entries: Sequence[OutboxEntry]) -> None:
-        self._db, self._catalog, self._entries = db, SchemaCatalog(db), entries
+    def __init__(self, catalog: SchemaCatalog, entries: Sequence[OutboxEntry]) -> None:
+        self._db, self._catalog, self._entries = catalog.db, catalog, entries
 
-    def run(self, lookups: Sequence[ReuseLookup], *, is_explicit: bool) -> dict[str, str]:
+    def run(self, lookups: Sequence[ReuseLookup]) -> dict[str, str]:
+        """Return every match of each job, so that a harmless one cannot hide another from the operator."""
         for lookup in lookups:
             if not set(lookup.columns) <= set(live_columns(self._db, lookup.table)):
                 reason = f"{lookup} was renamed or dropped, so another row may have this job's value"
                 return {key: reason for entry in self._entries for key in entry.payloads}
-        reasons: dict[str, str] = {}
-        for lookup in lookups if is_explicit else self._identifying(lookups):
+        matches = defaultdict(list)
+        for lookup in lookups:
             values = self._job_values(lookup)
             if candidates := self._candidates(values.values()):
-                archived = self._archived_values(lookup, candidates)
-                for owner, rows in (("a restorable", archived), ("a live", self._live_values(lookup, candidates))):
-                    in_use, reason = set(map(_folded, rows)), f"{owner} row has the same {lookup}"
-                    reasons |= {key: reason for key, value in values.items() if _folded(value) in in_use}
-        return reasons
-
-    def _identifying(self, lookups: Sequence[ReuseLookup]) -> list[ReuseLookup]:
-        """Leave out flags and times. Beside a name such as a path, also leave out sizes and categories."""
-        keys = [lookup for lookup in lookups if lookup.is_key]
-        others = [lookup for lookup in lookups if not (lookup.is_key or self._has_type(lookup, _DESCRIPTIVE_TYPES))]
-        if len(others) > 1 and (names := list(filter(self._is_name, others))):
-            others = [
-                lookup for lookup in others if lookup in names or self._catalog.is_unique(lookup.table, lookup.columns)
-            ]
-        return keys + others
-
-    def _has_type(self, lookup: ReuseLookup, types: tuple[type, ...]) -> bool:
-        return isinstance(self._catalog.columns(lookup.table)[lookup.columns[0]], types)
-
-    def _is_name(self, lookup: ReuseLookup) -> bool:
-        """Return whether a column has neither numbers nor, like a bucket or a media type, a few recurring values."""
-        sample = [value for (value,) in self._job_values(lookup).values()]
-        is_numeric = self._catalog.is_postgres and self._has_type(lookup, (sa.Numeric, sa.Float))
-        if is_numeric or all(isinstance(value, int | float) for value in sample):
-            return False
-        live = sa.select(sa.cast(self._columns(lookup)[0], TEXT)).limit(_SAMPLE_ROWS)
-        with self._savepoint():
-            sample += filter(None, self._db.scalars(live))
-        return len(set(sample)) > min(_MAX_CATEGORIES, len(sample) // _MIN_ROWS_PER_CATEGORY)
+                owners = dict.fromkeys(map(_folded, self._archived_values(lookup, candidates)), "a restorable row")
+                owners |= dict.fromkeys(map(_folded, self._live_values(lookup, candidates)), "a live row")
+                for key, value in values.items():
+                    if owner := owners.get(_folded(value)):
+                        matches[key].append(f"{owner} has the same {lookup}")
+        return {key: " and ".join(reasons) for key, reasons in matches.items()}
 
     def _job_values(self, lookup: ReuseLookup) -> dict[str, tuple[Any, ...]]:
         """Return the values to look up, by job. NULL and empty text name nothing."""

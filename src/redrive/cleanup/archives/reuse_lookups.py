@@ -7,13 +7,43 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Self
+from typing import Final, Self
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archive_storage.archive_format import live_columns
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.catalog.graph import Graph, TableLink
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.policies.naming import matching_names
+
+_DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
+_OWNER: Final = r"(account|org|organi[sz]ation|owner|project|team|tenant|user|workspace)_id"
+"""The name of a foreign key, even if it has no constraint."""
+_ATTRIBUTE: Final = (
+    r"(.*_)?(bucket(_name)?|region|provider|(mime)?type|mime|kind|status|extension|size|bytes|width|height)"
+)
+"""The name of a column that describes a file which another column identifies."""
+
+
+def select_lookups(
+    catalog: SchemaCatalog, lookups: Sequence[ReuseLookup], check_reuse: bool | tuple[str, ...]
+) -> list[ReuseLookup]:
+    """Return the lookups that a job's ``check_reuse`` selects.
+
+    The default depends only on the schema. By its values, a path that many rows share would look like a bucket.
+    """
+    if check_reuse is not True:
+        return [lookup for lookup in lookups if set(lookup.fields) & set(check_reuse or ())]
+    keys = [lookup for lookup in lookups if lookup.is_key]
+    values = [lookup for lookup in lookups if not lookup.is_key and _may_identify(catalog, lookup)]
+    return keys + ([lookup for lookup in values if not matching_names(lookup.columns, _ATTRIBUTE)] or values)
+
+
+def _may_identify(catalog: SchemaCatalog, lookup: ReuseLookup) -> bool:
+    (name,) = lookup.columns
+    column_type = catalog.columns(lookup.table)[name] if name in live_columns(catalog.db, lookup.table) else None
+    return not (isinstance(column_type, _DESCRIPTIVE_TYPES) or matching_names([name], _OWNER))
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ from redrive.cleanup.checks.check import PolicyFinding, run_if_permitted
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.database.archive_tables import tables_for
+from redrive.cleanup.database.columns import TEXT
 from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
 from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
@@ -24,6 +25,7 @@ from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
 _SMALL_TABLE_ROWS: Final = 10_000
+_MAX_REPEATED_SHARE: Final = 0.01
 
 
 def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
@@ -41,18 +43,31 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     problems += find_access_problems(db, graph)
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
-    return [*(PolicyFinding(policy.name, *problem) for problem in problems), *_unindexed_lookups(catalog, graph)]
+    problems += run_if_permitted(_reuse_warnings, catalog, graph)
+    return [PolicyFinding(policy.name, *problem) for problem in problems]
 
 
-def _unindexed_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[PolicyFinding]:
-    """Warn of the large tables that the reuse check may scan. Jobs wait if a scan exceeds ``statement_timeout``."""
-    for lookup in reuse_lookups(catalog, graph):
-        if not catalog.has_index(lookup.table, lookup.columns):
-            later_rows = sa.select(1).select_from(graph.table(lookup.table)).offset(_SMALL_TABLE_ROWS).limit(1)
-            if catalog.db.scalar(later_rows):
-                message = f"checking after_delete jobs for reused values may scan {lookup}, which has no index"
-                hint = f"create an index on {lookup}, or list only the other columns in the job's check_reuse"
-                yield PolicyFinding(graph.policy.name, False, message, hint)
+def _reuse_warnings(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
+    """Warn of the columns that would withhold many jobs, or make the reuse check scan a large table."""
+    chosen = {
+        name for job in graph.policy.after_delete if job.check_reuse is not True for name in job.check_reuse or ()
+    }
+    for lookup in dict.fromkeys(reuse_lookups(catalog, graph)):
+        (column,) = graph.table(lookup.table, lookup.columns).c
+        value = sa.func.nullif(sa.cast(column, TEXT), "").label("value")
+        sample = sa.select(value).limit(_SMALL_TABLE_ROWS + 1).subquery().c.value
+        counts = sa.select(sa.func.count(), sa.func.count(sample) - sa.func.count(sample.distinct()))
+        row_count, repeat_count = catalog.db.execute(counts).one()
+        if column.name not in chosen and repeat_count > row_count * _MAX_REPEATED_SHARE:
+            message = f"many rows have the same {lookup}, so their after_delete jobs will be withheld"
+            yield False, message, "set the job's check_reuse to the columns that identify the files that it removes"
+        elif row_count > _SMALL_TABLE_ROWS and not catalog.has_index(lookup.table, lookup.columns):
+            message = f"checking after_delete jobs for reused values may scan {lookup}, which has no index"
+            yield (
+                False,
+                message,
+                f"create an index on {lookup}, or list only the other columns in the job's check_reuse",
+            )
 
 
 def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
