@@ -7,6 +7,7 @@ import logging
 import os
 import re
 import sys
+import time
 from collections.abc import Generator, Iterator
 from contextlib import closing, nullcontext
 from pathlib import Path
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 
 reset_inherited_state()
+os.environ["TZ"] = "UTC"  # sweeps of SQLite follow the host's zone
+time.tzset()
 # The tests start Python hundreds of times. Where bytecode is not kept, each start compiles everything anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -279,3 +280,21 @@ def test_sweep_of_0_8_0_continues_safely_and_records_stay_readable(swept_postgre
     add_notes(swept, 2)
     released(swept, "sweep(1)", policy)
     assert swept.notes() == [1]
+
+
+@pytest.fixture
+def western_host():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", WEST)
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.usefixtures("western_host")
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+@pytest.mark.parametrize(("options", "remaining", "warning_count"), [({}, [1], 1), ({"timezone": "UTC"}, [], 0)])
+def test_sqlite_follows_its_hosts_zone_unless_one_is_declared(swept, options, remaining, warning_count):
+    make(swept, local(WEST, -1), local(WEST, 1), f"{local('UTC', -1)}Z")
+    assert len(warnings(swept, EXPIRING | options)) == warning_count
+    assert kept(swept, EXPIRING | options) == remaining

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.server_zones import UNKNOWN_ZONE
 from redrive.cleanup.checks.hold_check import Problem, note
-from redrive.cleanup.database.zones import UTC_ONLY, with_local_clocks
+from redrive.cleanup.database.zones import HOST_ZONE, UTC_ONLY, with_local_clocks
 from redrive.cleanup.legal_holds.hold_links import holders
 from redrive.cleanup.policies.policy import Holds
 
@@ -23,7 +23,11 @@ def zone_problems(graph: Graph) -> Iterator[Problem]:
     cause, reading = f"the database uses {', '.join(zones)}", f"in {' or '.join(graph.server_zones)}"
     if UNKNOWN_ZONE in graph.server_zones:
         cause, reading = "PGTZ or a connection or role setting hides the server's", "as up to 12 hours behind UTC"
-    for name in dict.fromkeys(_undeclared_times(graph)) if graph.is_postgres else ():
+    elif HOST_ZONE in graph.server_zones:
+        cause = "this host is not in UTC"
+    elif not graph.is_postgres:
+        return
+    for name in dict.fromkeys(_undeclared_times(graph)):
         if graph.server_zones == UTC_ONLY:
             yield note(f"{name} has no time zone: it is read as UTC")
             continue

@@ -7,7 +7,7 @@ column, so that indexes and partition pruning still work. They do not use the se
 from __future__ import annotations
 
 import re
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal
 from zoneinfo import ZoneInfo
 
@@ -20,6 +20,8 @@ from redrive.domain.units import DAY, HOUR, SECOND
 Zones = tuple[str, ...]
 """The names of the time zones in which a time may have been written."""
 UTC_ONLY: Final[Zones] = ("UTC",)
+HOST_ZONE: Final = "local time"
+"""Stands in for the zone of this process, whose name Python does not know. Only SQLite can use it."""
 CLOCK_CHANGE_US: Final = 2 * HOUR
 """The longest daylight-saving gap or overlap."""
 _LATEST: Final = 7000 * 365 * DAY
@@ -93,7 +95,9 @@ def sqlite_local_time(instant: int, zones: str, margin_us: int, compared_with: o
     if isinstance(compared_with, str) and _OFFSET.search(compared_with):
         return instant
     offsets = (
-        datetime.fromtimestamp(min(max(instant + shift, DAY), _LATEST) // SECOND, ZoneInfo(zone)).utcoffset()
+        datetime.fromtimestamp(min(max(instant + shift, DAY), _LATEST) // SECOND, UTC)
+        .astimezone(None if zone == HOST_ZONE else ZoneInfo(zone))
+        .utcoffset()
         for zone in zones.split(",")
         for shift in (-margin_us, margin_us)
     )
