@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import WITHHELD, runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
@@ -275,7 +275,10 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
             f"it becomes a dead letter if it runs out of attempts or is not delivered by {format_utc(view.deadline_at)}"
         )
     command = None
-    if view.hold == "operator":
+    if view.hold == "operator" and view.destination == WITHHELD:
+        steps = ["running it may delete a file that is in use; resume it only after checking that, or else cancel it"]
+        command = f"redrive cancel {view.id} --reason in-use"
+    elif view.hold == "operator":
         steps.append("release the hold to send it")
         command = f"redrive resume {view.id} --reason checked"
     return Explanation(

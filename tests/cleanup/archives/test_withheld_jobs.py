@@ -84,14 +84,16 @@ def test_withheld_job_outlasts_its_max_age_a_recovery_and_a_repeated_relay(swept
         assert (removed, len(withheld(app)), swept.count("redrive_outbox")) == (["f2"], 1, 0)
 
 
-def test_path_that_is_reused_while_the_task_is_paused_keeps_its_file(swept: Swept) -> None:
+@pytest.mark.parametrize("scope", [{"handler": "remove"}, {"tenant": "acme"}, {"everything": True}], ids=min)
+def test_path_that_is_reused_while_its_job_is_paused_keeps_its_file(swept: Swept, scope: dict[str, Any]) -> None:
     add_files(swept)
     with swept.app(notes=FILES) as app:
         removed, _ = record_jobs(app), run_sweep(app)
-        app.pause(handler="remove", reason="storage is down")
-        expire(swept, app)
+        app.pause(**scope, reason="storage is down")
+        app.sweeps.erase("acme", reason="request")
+        app.run(burst=True)
         upload_again(swept, 1)
-        app.resume(handler="remove", reason="storage is back")
+        app.resume(**scope, reason="storage is back")
         app.run(burst=True)
         assert (removed, len(withheld(app))) == (["f2"], 1)
 

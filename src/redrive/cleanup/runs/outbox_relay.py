@@ -75,12 +75,18 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
 def _claim_entries(
     target: SweptDatabase, policy: str, handlers: Collection[str], ledger: Ledger
 ) -> list[outbox.OutboxEntry]:
-    """Claim due entries. Those of a paused handler stay, because their check would be stale when the pause ends."""
+    """Claim due entries. Those of paused jobs stay, because their check would be stale when the pause ends."""
     with target.read_transaction() as db:
         if db.scalar(next_due(db, OUTBOX, [policy], outbox.has_handler(handlers))) is None:
             return []
+        tenants = db.scalars(sa.select(OUTBOX.c.tenant).where(OUTBOX.c.policy == policy).distinct()).all()
     paused = ledger.peek_sync(partial(paused_scopes, now=ledger.estimate()))
-    is_runnable = outbox.has_handler([name for name in handlers if Gate(GateKind.HANDLER, name) not in paused])
+    if Gate(GateKind.ALL) in paused:
+        return []
+    is_runnable = sa.and_(
+        outbox.has_handler([name for name in handlers if Gate(GateKind.HANDLER, name) not in paused]),
+        OUTBOX.c.tenant.not_in([name for name in tenants if Gate(GateKind.TENANT, ledger_tenant(name)) in paused]),
+    )
     entries: list[outbox.OutboxEntry] = []
     with target.write_transaction() as db:
         while len(entries) < MAX_ENTRIES and sum(len(entry.payloads) for entry in entries) < MAX_JOBS:

@@ -130,15 +130,17 @@ class CauseFinder:
                 scope = CauseScope("handler", group.handler)
                 causes.append(self.of_lost_wakeup(scope, f"deliveries of handler {group.handler}", group.at))
             if group.condition == WaitCondition.HELD:
-                scope = CauseScope("tenant", group.tenant, group.tenant)
-                describe, detail = (wording.withheld, WITHHELD) if group.destination == WITHHELD else (wording.held, "")
-                causes.append(
-                    Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(describe, group), detail=detail)
-                )
+                causes.append(self._of_hold(group))
             causes += self._of_workers(group, is_stopped=any(map(self._stops_work, causes)))
             if group.is_due and all(cause.code in _LIMITS for cause in causes):
                 causes = self._of_delay(group, causes)
             yield from ((group, cause) for cause in causes)
+
+    def _of_hold(self, group: BacklogGroup) -> Cause:
+        scope, describe = CauseScope("tenant", group.tenant, group.tenant), partial(wording.held, group)
+        if group.destination == WITHHELD:  # one report for all tenants
+            scope, describe = CauseScope("destination", WITHHELD), partial(wording.withheld, self._tenant)
+        return Cause(BlockerCode.HELD, WARNING, scope, group.at, describe)
 
     def waits_only_for_tenant(self, group: BacklogGroup) -> bool:
         """Return whether a worker runs a group's handler, and no loaded scope except its tenant restricts it."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import WITHHELD, runs_user_code
 from redrive.domain.internal import NO_OWNER, destination_arguments, release_command
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
@@ -218,11 +218,12 @@ def held(group: BacklogGroup) -> Wording:
     )
 
 
-def withheld(group: BacklogGroup) -> Wording:
+def withheld(tenant: str | None) -> Wording:
+    option = "" if tenant is None else f" --tenant {shlex.quote(tenant)}"
     return Wording(
-        f"after_delete jobs{of_tenant(group.tenant)} are withheld, because other rows have their values",
+        "after_delete jobs are withheld, because other rows have their values",
         "running one may delete a file that is in use; review them, and cancel or resume each one",
-        f"redrive delivery list --held --destination {group.destination} --tenant {shlex.quote(group.tenant)}",
+        f"redrive delivery list --held --destination {WITHHELD}{option}",
     )
 
 
@@ -297,7 +298,7 @@ def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
     remedy, command = "read the workers' warnings, and check the policies", "redrive sweep check"
     if overdue.kind == "jobs":
         summary = f"{subject} {plural(overdue.size, 'after_delete job')} waiting to be enqueued"
-        remedy = f"resume their task if it is paused; otherwise {remedy}"
+        remedy = f"end any pause of their task or tenant; otherwise {remedy}"
     elif overdue.pause:
         summary += f", because {'expiry' if is_confined else overdue.pause} is paused"
         remedy = "they are erased when the pause ends; to keep them, first place holds or extend their sweeps"
