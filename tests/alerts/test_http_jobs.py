@@ -46,8 +46,12 @@ def test_broken_job_type_gives_one_alert_and_one_recovery_while_other_types_run(
                 return
         raise AssertionError(Counter(name for name, _ in succeeded))
 
-    with Receiver(respond) as service:
-        options = {"address_policy": loopback_policy(service.port), "secret_keys": [KEY], "alerts": "page"}
+    with Receiver(respond) as service, Receiver(respond) as customer:
+        options = {
+            "address_policy": loopback_policy(service.port, customer.port),
+            "secret_keys": [KEY],
+            "alerts": "page",
+        }
         with Redrive(database, clock=clock, **options) as app, psycopg.connect(database, autocommit=True) as conn:
             app.init()
             app.handler("page")(page)
@@ -56,7 +60,7 @@ def test_broken_job_type_gives_one_alert_and_one_recovery_while_other_types_run(
             conn.execute("CREATE TABLE account (name text PRIMARY KEY)")
             tenants = [f"tenant{number}" for number in range(tenant_count)]
             for tenant in tenants[::10]:
-                app.endpoints(tenant).create(service.url("/customer"))
+                app.endpoints(tenant).create(customer.url("/customer"))
             for tenant in tenants:
                 conn.execute(SIGN_UP, [tenant])
             clock.advance_to(conn.execute("SELECT redrive.clock_us()").fetchone()[0])
@@ -76,5 +80,5 @@ def test_broken_job_type_gives_one_alert_and_one_recovery_while_other_types_run(
             assert sorted(succeeded) == [
                 (name, tenant) for name in ("jobs.digest", "jobs.welcome") for tenant in sorted(tenants)
             ]
-            assert not service.to("/customer")
+            assert not customer.to("/customer")
             assert not app.operations.verify().problems
