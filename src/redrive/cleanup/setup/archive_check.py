@@ -41,14 +41,16 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
         return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
     problems = find_missing_privileges(db, _required_privileges(graph, jobs))
     problems += find_access_problems(db, graph)
+    rows = Rows(policy, graph)
     if policy.archive_us is not None:
-        problems += run_if_permitted(_restore_warnings, catalog, Rows(policy, graph))
-    problems += run_if_permitted(_reuse_warnings, catalog, graph)
+        problems += run_if_permitted(_restore_warnings, catalog, rows)
+    problems += run_if_permitted(_reuse_warnings, catalog, rows)
     return [PolicyFinding(policy.name, *problem) for problem in problems]
 
 
-def _reuse_warnings(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
+def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Warn of the columns that would withhold many jobs, or make the reuse check scan a large table."""
+    graph = rows.graph
     chosen = {
         name for job in graph.policy.after_delete if job.check_reuse is not True for name in job.check_reuse or ()
     }
