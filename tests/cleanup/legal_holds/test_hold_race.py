@@ -274,7 +274,7 @@ def test_legal_holds_are_respected_while_workers_that_erase_archives_are_killed(
     def count_erased_batches() -> int:
         return sum(batch.erased > 0 for batch in shop.rows("redrive_archive"))
 
-    expire, stop = "UPDATE redrive_archive SET erase_at = number WHERE erased = 0", threading.Event()
+    expire, stop = "UPDATE redrive_archive SET expires_at = 1, erase_at = number WHERE erased = 0", threading.Event()
     with ThreadPoolExecutor(1) as pool:
         placing = pool.submit(place_holds_on_archive, shop, notes_by_batch, stop)
         try:

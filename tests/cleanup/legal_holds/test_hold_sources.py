@@ -220,7 +220,7 @@ def test_archived_rows_are_not_erased_until_a_removed_hold_source_is_retired(swe
         sweep(app)
     swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     for forget, archived_parts in (([], 1), (["notes"], 0)):
-        swept.do("UPDATE redrive_archive SET due_at = 1")
+        swept.do("UPDATE redrive_archive SET expires_at = 1, due_at = 1")
         with application(swept, {"swept": messages}) as app:
             app.sweeps.install(forget=forget)
             app.run(burst=True)
