@@ -275,6 +275,7 @@ def check_sweeps(remote: RemoteCli) -> None:
     assert remote.same("sweep", "verify", SWEEP)["problems"] == []
     assert remote("sweep", "forecast", "notes", "-o", "json").json["partitions"] == 3
     assert "no rows" in remote("sweep", "restore", SWEEP, code=6).err
+    remote("sweep", "extend", SWEEP, "--until", "2035-01-01T00:00Z", "--reason", "review", code=6)
     assert "nobody" in remote("sweep", "erase", "nobody", code=1).err
     remote("ledger", "erase-tenant", "nobody", "--missing-ok", "--reason", "closed", "--yes")
     assert remote("ledger", "erasures", "nobody", "-o", "json").json["state"] == "done"
