@@ -1,6 +1,7 @@
 """Jobs and hooks never share a Flask context, with its ``g`` and its Flask-SQLAlchemy session."""
 
 import asyncio
+import contextlib
 import contextvars
 import gc
 import runpy
@@ -10,9 +11,11 @@ import threading
 from importlib import import_module
 from types import SimpleNamespace
 
+import anyio.to_thread
 import flask
 import pytest
 import sqlalchemy as sa
+from asgiref.sync import sync_to_async
 from flask import g
 from flask_sqlalchemy import SQLAlchemy
 from tests.support.engine_support import (
@@ -34,6 +37,7 @@ from tests.support.engine_support import (
 from redrive import Permanent, Redrive, Unknown
 from redrive.testing import Sandbox
 from redrive.worker.jobs import with_unknown
+from redrive.worker.scopes import ScopedLoopThreads
 
 pytestmark = pytest.mark.promise("job-flask-contexts")
 OK = [("delivered", "ok")]
@@ -271,7 +275,9 @@ def test_sync_job_that_times_out_keeps_its_session_until_it_returns(app, shop):
     assert (shop.teardowns, shop.rows()) == ([("job", None)], [1])
 
 
-def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkeypatch):
+@pytest.mark.parametrize("swallowed", [(), (asyncio.CancelledError,)], ids=["raised", "swallowed"])
+@pytest.mark.parametrize("executor", ["asyncio", "worker", "anyio", "asgiref"])
+def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkeypatch, executor, swallowed):
     monkeypatch.setattr(import_module("redrive.worker.scopes.flask"), "CANCEL_GRACE_S", 0.05)
     resume = threading.Event()
 
@@ -285,9 +291,16 @@ def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkey
 
     @app.handler("job", policy=ONCE)
     async def job(ctx, payload):
-        await asyncio.to_thread(transfer, asyncio.current_task())
+        call = {"anyio": anyio.to_thread.run_sync, "asgiref": in_asgiref_thread}.get(executor, asyncio.to_thread)
+        with contextlib.suppress(*swallowed):
+            await call(transfer, asyncio.current_task())
+
+    def in_asgiref_thread(function, task):
+        return sync_to_async(function, thread_sensitive=False)(task)
 
     async def main():
+        if executor == "worker":
+            asyncio.get_running_loop().set_default_executor(ScopedLoopThreads())
         await app.work(until_idle=True)
         resume.set()
         await until(lambda: shop.teardowns)

@@ -18,11 +18,11 @@ from typing import Any, Final
 
 from redrive.worker import children
 from redrive.worker.awaitables import await_nested, is_pending
-from redrive.worker.scopes.variables import abandoned_copies, adopt, wait_until_unused
+from redrive.worker.scopes.variables import adopt, copies_in_threads, wait_until_unused
 from redrive.worker.threads import Threads
 
 CANCEL_GRACE_S: Final = 1.0
-"""Seconds that cancelled async code waits for its teardown, which then continues in the background."""
+"""Seconds that async code waits for its teardown if it was cancelled or left a thread running. Teardown continues."""
 _ROOT_URL_KEYS: Final = ("wsgi.url_scheme", "HTTP_HOST", "SERVER_NAME", "SERVER_PORT", "SCRIPT_NAME")
 _log = logging.getLogger("redrive.jobs")
 
@@ -117,7 +117,7 @@ class FlaskScope:
         """Tear down in a new thread. Teardown can block, and every pool thread may be waiting for its connection."""
         if not self._contexts or children.pid != self._pid:
             return
-        copies = abandoned_copies(error, self._contexts[0])
+        copies = copies_in_threads(self._contexts[0])
 
         def tear_down() -> None:
             for variables in copies:  # or a thread would lose half of its transaction, and commit the rest
@@ -132,7 +132,7 @@ class FlaskScope:
             return
         threads.shutdown(wait=False)
         is_cancelled = isinstance(error, asyncio.CancelledError | TimeoutError)
-        await asyncio.wait([finished], timeout=CANCEL_GRACE_S if is_cancelled else None)
+        await asyncio.wait([finished], timeout=CANCEL_GRACE_S if is_cancelled or copies else None)
 
 
 class LeftoverContexts:

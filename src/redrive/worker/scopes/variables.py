@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 import time
 import traceback
 from contextvars import Context, Token
+from functools import partial
+from types import BuiltinMethodType
 from typing import Any, Final
 
 _UNSET: Final = object()
 _POLL_S: Final = 0.02
+_EXECUTOR_FUNCTIONS: Final = {
+    ("concurrent.futures.thread", "run"),
+    ("redrive.worker.scopes.django", "call"),
+    ("anyio._backends._asyncio", "run"),
+    ("asgiref.sync", "func"),
+    ("asgiref.sync", "thread_handler"),
+}
 
 
 def adopt(variables: Context) -> list[Token[Any]]:
@@ -16,23 +26,29 @@ def adopt(variables: Context) -> list[Token[Any]]:
     return [variable.set(value) for variable, value in variables.items() if variable.get(_UNSET) is not value]
 
 
-def abandoned_copies(error: BaseException | None, marker: object) -> list[Context]:
-    """Return the contexts of the calls that ``error`` has interrupted, if one of their variables holds ``marker``.
+def copies_in_threads(marker: object) -> list[Context]:
+    """Return the contexts in which executors' threads are running calls, if one of their variables holds ``marker``.
 
     Cancelling ``asyncio.to_thread`` or an equivalent leaves its thread running. The executor may be the application's,
-    so the only trace of that thread is the context in the cancelled frame.
+    so the only trace of that call is on the thread's stack.
     """
-    errors: dict[int, BaseException] = {}
-    while error is not None and id(error) not in errors:
-        errors[id(error)] = error
-        error = error.__context__
     return [
-        local
-        for chained in errors.values()
-        for frame, _ in traceback.walk_tb(chained.__traceback__)
-        for local in list(frame.f_locals.values())
-        if type(local) is Context and any(value is marker for value in local.values())
+        variables
+        for innermost in sys._current_frames().values()
+        for frame, _ in traceback.walk_stack(innermost)
+        if (frame.f_globals.get("__name__"), frame.f_code.co_name) in _EXECUTOR_FUNCTIONS
+        for variables in map(_unwrap, list(frame.f_locals.values()))
+        if type(variables) is Context and any(value is marker for value in variables.values())
     ]
+
+
+def _unwrap(local: Any) -> object:
+    """Reduce ``context.run``, a partial of it or the work item of that partial to the context."""
+    if type(local).__name__ == "_WorkItem":
+        local = local.task[0] if hasattr(local, "task") else local.fn  # renamed in Python 3.14
+    if type(local) is partial:
+        local = local.func
+    return local.__self__ if type(local) is BuiltinMethodType else local
 
 
 def wait_until_unused(variables: Context) -> None:
