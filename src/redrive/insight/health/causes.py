@@ -137,10 +137,11 @@ class CauseFinder:
             yield from ((group, cause) for cause in causes)
 
     def _of_hold(self, group: BacklogGroup) -> Cause:
-        scope, describe = CauseScope("tenant", group.tenant, group.tenant), partial(wording.held, group)
-        if group.destination == WITHHELD:  # one report for all tenants
-            scope, describe = CauseScope("destination", WITHHELD), partial(wording.withheld, self._tenant)
-        return Cause(BlockerCode.HELD, WARNING, scope, group.at, describe)
+        if group.destination == WITHHELD:  # no operator chose this hold; one incident covers all tenants
+            scope = CauseScope("destination", WITHHELD)
+            return Cause(BlockerCode.HELD, INCIDENT, scope, group.at, partial(wording.withheld, self._tenant))
+        scope = CauseScope("tenant", group.tenant, group.tenant)
+        return Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group))
 
     def waits_only_for_tenant(self, group: BacklogGroup) -> bool:
         """Return whether a worker runs a group's handler, and no loaded scope except its tenant restricts it."""

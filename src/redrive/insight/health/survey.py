@@ -313,7 +313,7 @@ class _Survey:
         """Add the private event types whose events had no internal destination to go to."""
         for jobs in unsent.list_unsent_jobs(self._tx, self._now, self._tenant):
             scope = CauseScope("handler", HTTP_JOB_PREFIX + jobs.event_type)
-            cause = Cause(BlockerCode.UNSENT, WARNING, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
+            cause = Cause(BlockerCode.UNSENT, INCIDENT, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
     def add_refused_sweeps(self) -> None:
