@@ -38,7 +38,8 @@ def customer_types(saas, endpoint):
 
 
 def unsent(saas, tenant=None):
-    return [blocker.name for blocker in saas.app.insight.health(tenant=tenant).blockers if blocker.code == "unsent"]
+    blockers = saas.app.insight.health(tenant=tenant).blockers
+    return [blocker.name for blocker in blockers if (blocker.code, blocker.severity) == ("unsent", "incident")]
 
 
 @pytest.mark.parametrize("history", ["dropped", "addressed", "removed", "erased"])
@@ -139,6 +140,24 @@ def test_first_uses_in_sql_do_not_wait_for_each_other_or_depend_on_a_rollback(sa
         first.execute(SQL_JOB, ["4", "jobs"])
         assert first.execute("SELECT count(*) FROM redrive.event_type_use").fetchone() == (1,)
     assert (notices, customer_types(saas, endpoint)) == (["WARNING"], [])
+
+
+@on_postgres
+def test_first_use_does_not_conflict_with_other_serializable_publishes(saas, endpoint, jobs):
+    publish = "SELECT redrive.publish(%s, '{}', to_json(gen_random_uuid()), 'acme', destination => %s)"
+    saas.publish("order.paid")
+    saas.publish("jobs.other")
+    with psycopg.connect(saas.url) as first, psycopg.connect(saas.url) as traffic:
+        first.isolation_level = traffic.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        for arguments in (["mail.reset", "jobs"], ["jobs.new", None], ["order.new", None]):
+            traffic.execute(publish, ["order.paid", None])
+            first.execute(publish, arguments)
+            traffic.execute(publish, ["order.paid", None])
+            traffic.commit()
+            first.commit()
+    saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()), reason="tidying")
+    saas.publish("order.new", destination="jobs")
+    assert [name for name in ("mail.reset", "jobs.new", "order.new") if saas.publish(name).deliveries] == ["order.new"]
 
 
 @on_postgres

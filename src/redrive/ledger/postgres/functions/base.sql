@@ -289,13 +289,14 @@ CREATE OR REPLACE FUNCTION {schema}.record_type_use() RETURNS trigger LANGUAGE p
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   first_use record;
+  for_jobs  boolean;
   now_us    constant bigint := extract(epoch FROM clock_timestamp()) * 1000000;
 BEGIN
   IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
     RETURN NULL;
   END IF;
   FOR first_use IN
-    SELECT e.event_type, e.tenant, e.destination, e.event_seq FROM published e
+    SELECT e.event_type, e.tenant, e.destination FROM published e
     WHERE e.fan_out > 0 AND e.event_type NOT LIKE 'redrive.%'
       AND e.event_key NOT LIKE 'redrive/example/%'  -- customers choose the types of their examples
       AND NOT EXISTS (
@@ -307,12 +308,17 @@ BEGIN
                                                     WHERE d.destination_id = e.destination))
         OFFSET 0)
   LOOP
+    -- Reading the event's deliveries instead would conflict with every other publish at SERIALIZABLE.
+    for_jobs := EXISTS (
+      SELECT FROM {schema}.destination d
+      WHERE d.tenant = '' AND coalesce(d.destination_id = first_use.destination, EXISTS (
+        SELECT FROM {schema}.subscription s
+        WHERE s.destination_id = d.destination_id AND {schema}.filter_matches(s.filter, first_use.event_type))));
     INSERT INTO {schema}.event_type_use
-    SELECT first_use.event_type, (d.handler <> 'webhook')::int, (first_use.destination IS NOT NULL)::int,
-           CASE WHEN d.handler = 'webhook' AND NOT EXISTS (
+    SELECT first_use.event_type, for_jobs::int, (first_use.destination IS NOT NULL)::int,
+           CASE WHEN NOT for_jobs AND NOT EXISTS (
              SELECT FROM {schema}.event_type_use u WHERE u.event_type = first_use.event_type AND u.tenant <> first_use.tenant
            ) THEN first_use.tenant ELSE '' END, now_us
-    FROM {schema}.delivery d WHERE d.event_seq = first_use.event_seq LIMIT 1
     ON CONFLICT DO NOTHING;
   END LOOP;
   RETURN NULL;
