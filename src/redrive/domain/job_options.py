@@ -42,6 +42,8 @@ class JobOptions(NamedTuple):
     """A JSON object."""
     message: str | None = None
     """A consumed message's headers and properties, from :func:`redrive.domain.message.encode_metadata`."""
+    reuse_check: str | None = None
+    """For an ``after_delete`` job, when its values were checked for reuse, and how to check them again."""
 
     @property
     def named_pool(self) -> str | None:
@@ -140,9 +142,7 @@ def _parse_options(text: str) -> tuple[JobOptions, int]:
     fields = json.loads(text)
     retry_on = fields.get("retry_on")
     retried = None if retry_on is None else tuple(retry_on)
-    options = JobOptions(
-        fields.get("pool"), fields.get("timeout_us"), retried, fields.get("metadata"), fields.get("message")
-    )
+    options = JobOptions._make(map(fields.get, JobOptions._fields))._replace(retry_on=retried)
     return options, fields["priority"]
 
 

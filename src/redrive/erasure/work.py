@@ -19,8 +19,8 @@ from redrive.ledger.tables import event_type_uses
 from redrive.ledger.tables.counters import OTHER
 from redrive.ledger.tx import Tx, int_array
 
-_AFTER_DELETE_KEY: Final = re.compile(r"[^:]+:\d{4}-\d\d-\d\dT[^/]+/[0-9a-f]{32}/\d+")
-"""The idempotency key that ``cleanup.outbox`` gives an ``after_delete`` job."""
+_AFTER_DELETE_KEY: Final = re.compile(r"[^:]+:\d{4}-\d\d-\d\dT[^/]+/[0-9a-f]{32}/\d+(/withheld)?")
+"""The idempotency key that ``cleanup.outbox`` gives an ``after_delete`` job, or that of its held replacement."""
 _BATCHES_PER_TRANSACTION: Final = 20
 _REASON: Final = "tenant erased"
 

@@ -71,7 +71,8 @@ def load_predecessor(tx: Tx, seq: int) -> Predecessor:
     """Read the properties of a delivery that has ended."""
     for is_ordered, options, priority in tx.rows(sql("successor_source"), (seq,)):
         ordering = load_ordering(tx, seq) if is_ordered else None
-        return Predecessor(seq=seq, ordering=ordering, options=options_of(options), priority=priority)
+        inherited = options_of(options)._replace(reuse_check=None)  # it applies only to the payload of a sweep
+        return Predecessor(seq=seq, ordering=ordering, options=inherited, priority=priority)
     return Predecessor(seq=seq, ordering=None)  # ledger retention has just deleted it
 
 
