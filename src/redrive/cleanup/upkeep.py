@@ -22,6 +22,7 @@ from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.overdue import find_overdue
 from redrive.cleanup.runs.history import delete_oldest_sweep
+from redrive.cleanup.runs.late_jobs import LateJobs
 from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
@@ -50,6 +51,7 @@ class SweepMaintenance:
         """``scheduled_policies`` returns the policy of each sweep schedule, by the schedule's name."""
         self._scheduled_policies = scheduled_policies
         self._known, self._queue, self._ledger = known, queue, ledger
+        self.late_jobs = LateJobs(known, queue, ledger)
         self._readiness = Readiness(known.targets, ledger)
         self._warned_at: dict[tuple[str, str], float] = {}
 
@@ -63,12 +65,11 @@ class SweepMaintenance:
         policies = (*self._known.configured.values(), *self._known.removed().values())
         installed = [policy for policy in policies if self._try_step(policy, self._is_needed)]
         expire = partial(self._expire, cache(partial(Eraser, self._known)), stop)
+        steps = (self.late_jobs.serve_requests, self._relay, expire)
         active_policies, did_work = installed, False
         while active_policies and not stop.is_set():
             active_policies = [
-                policy
-                for policy in active_policies
-                if self._try_step(policy, self._relay) or self._try_step(policy, expire)
+                policy for policy in active_policies if any(self._try_step(policy, step) for step in steps)
             ]
             did_work = did_work or bool(active_policies)
         for policy in () if stop.is_set() else installed:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
+    from redrive.cleanup.runs.late_jobs import LateJobs
     from redrive.config.alert_target import AlertTarget
     from redrive.domain.delivery import NewDelivery
     from redrive.domain.gates import Gate, Limit
@@ -38,6 +39,8 @@ class SweepScheduleHost(Protocol):
     def serve_schedules(self) -> None: ...
     @property
     def upkeep(self) -> Callable[[Event], bool]: ...
+    @property
+    def late_jobs(self) -> LateJobs: ...
     def tenant_eraser(self) -> TenantEraser: ...
 
 

@@ -50,6 +50,8 @@ async def open_handlers(
 ) -> AsyncIterator[WorkerHandlers]:
     """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
     jobs = wrap_jobs(app)
+    for job in jobs.values():  # the cleanup code is imported only when a job needs it
+        job.screen = lambda lease, stamp: app.cleanup_policies.late_jobs.screen(lease, stamp)
     destination_cache = DestinationCache(
         app.ledger, app.address_policy, signing=app.signing, endpoint_policy=app.endpoint_address_policy
     )

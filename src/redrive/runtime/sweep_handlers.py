@@ -73,7 +73,9 @@ class CleanupPolicies(ReportsWrongTypes):
             self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        self.upkeep = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies).run
+        maintenance = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies)
+        self.late_jobs = maintenance.late_jobs
+        self.upkeep = maintenance.run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
 
     def add(self, policies: Mapping[str, Any]) -> None:

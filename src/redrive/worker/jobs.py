@@ -39,6 +39,7 @@ from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.running_job import RUNNING_JOB
+from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import await_nested
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
@@ -163,6 +164,8 @@ class JobHandler:
         """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
         self.on_final_error: Callable[[str, BaseException], None] | None = None
         """Receives the delivery ID and the exception of an attempt that will not be retried."""
+        self.screen: Callable[[Lease, str], Awaitable[Outcome | None]] | None = None
+        """Given a job's ``reuse_check`` option, returns an outcome if the job must not start."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -212,6 +215,8 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return _UNDECODABLE
+        if lease.options is not None and (refusal := await self._screen(lease)) is not None:
+            return refusal
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
         context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
@@ -228,6 +233,15 @@ class JobHandler:
             RUNNING_JOB.set(None)
             if context._has_progress and self._control is not None:
                 await self._control.flush_progress(lease)
+
+    async def _screen(self, lease: Lease) -> Outcome | None:
+        """Return the outcome of a job that its reuse check stops, or that was paused during a slow check."""
+        if self.screen is None or (stamp := options_of(lease.options).reuse_check) is None:
+            return None
+        recheck_at = time.monotonic() + RECHECK_AFTER_S
+        if (refusal := await self.screen(lease, stamp)) is not None or time.monotonic() < recheck_at:
+            return refusal
+        return THROTTLED if await to_daemon_thread(self.is_stopped, lease) else None
 
     async def _confirm_and_call(self, call: Call, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         """Ask the application's confirm function whether an earlier attempt took effect, and run the job if none did.

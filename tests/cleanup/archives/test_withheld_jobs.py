@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -10,11 +12,12 @@ import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_lines, add_notes, blocked, end_undo_period, run_sweep, upkeep
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
-from redrive import Redrive
+from redrive import Permanent, Redrive, Retry
 from redrive.cleanup.policies.options import parse_policies
-from redrive.domain.units import DAY
+from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.recovery.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-after-delete")]
 JOB = {"handler": "remove", "columns": ["path"]}
@@ -44,6 +47,35 @@ def record_jobs(app: Redrive, handler: str = "remove") -> list[Any]:
 def expire(swept: Swept, app: Redrive) -> None:
     end_undo_period(swept)
     app.run(burst=True)
+
+
+def enqueue_jobs(swept: Swept, app: Redrive) -> None:
+    """Delete and erase the rows, but do not run their jobs."""
+    run_sweep(app)
+    end_undo_period(swept)
+    upkeep(app)
+
+
+class Clock:
+    offset_us = 0
+
+    def __call__(self) -> int:
+        return time.time_ns() // 1000 + self.offset_us
+
+
+@contextmanager
+def table_searches() -> Iterator[list[str]]:
+    searches = []
+
+    def record(db: Any, cursor: Any, statement: str, *args: Any) -> None:
+        if '"note"."path"' in statement:
+            searches.append(statement)
+
+    sa.event.listen(sa.Engine, "before_cursor_execute", record)
+    try:
+        yield searches
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", record)
 
 
 def withheld(app: Redrive) -> list[str]:
@@ -181,19 +213,96 @@ def test_key_is_compared_within_its_tenant(swept: Swept) -> None:
 def test_batches_of_several_tenants_share_one_search_of_the_table(swept: Swept) -> None:
     add_files(swept, 30)
     swept.do("UPDATE note SET tenant = 't' || (id / 10)")
-    statements = []
-
-    def record(db: Any, cursor: Any, statement: str, *args: Any) -> None:
-        statements.append(statement)
-
     with swept.app(notes=FILES) as app:
         removed, _ = record_jobs(app), run_sweep(app)
-        sa.event.listen(sa.Engine, "before_cursor_execute", record)
-        try:
+        with table_searches() as searches:
             expire(swept, app)
-        finally:
-            sa.event.remove(sa.Engine, "before_cursor_execute", record)
-    assert (len(removed), sum('"note"."path"' in statement for statement in statements)) == (30, 1)
+    assert (len(removed), len(searches)) == (30, 1)
+
+
+@pytest.mark.parametrize("delay", ["no worker", "retry", "replay"])
+def test_late_jobs_share_a_second_check_and_a_released_one_runs(swept: Swept, delay: str) -> None:
+    swept.ledger, clock = swept.url, Clock()
+    add_files(swept, 12)
+    swept.do("UPDATE note SET tenant = 't' || (id / 5)")
+    removed, failures = [], [Retry(after=600) if delay == "retry" else Permanent()]
+
+    def remove(context: Any, payload: Any) -> None:
+        if failures:
+            raise failures[0]
+        removed.append(payload["path"])
+
+    with swept.app(clock, notes=FILES) as app:
+        app.handler("remove")(remove)
+        enqueue_jobs(swept, app)
+        if delay != "no worker":
+            app.run(burst=True)
+        upload_again(swept, 1, 12)
+        failures.clear()
+        clock.offset_us += HOUR
+        with table_searches() as searches:
+            if delay == "replay":
+                replay = app.plans.create(Selection(), reason="storage is back", start=True)
+                for _ in range(6):
+                    app.releases.step(replay.id)
+                    app.run(burst=True)
+                    clock.offset_us += MINUTE // 2
+            app.run(burst=True)
+        assert (set(removed), len(searches), blocked(app, "held")) == ({f"f{n}" for n in range(2, 12)}, 1, [2])
+        assert not app.operations.verify().problems
+        assert app.erase_tenant("t0", reason="closed", wait=0).waiting_for
+        for job in withheld(app):
+            app.resume(job, reason="checked")
+        clock.offset_us += HOUR
+        app.run(burst=True)
+        assert removed.count("f12") == 1
+
+
+def test_second_check_expires_too(swept: Swept) -> None:
+    add_files(swept, 1)
+    clock, attempts = Clock(), []
+
+    def remove(context: Any, payload: Any) -> None:
+        attempts.append(context.attempt)
+        raise Retry(after=60)
+
+    with swept.app(clock, notes=FILES) as app:
+        app.handler("remove")(remove)
+        enqueue_jobs(swept, app)
+        clock.offset_us += HOUR
+        app.run(burst=True)
+        upload_again(swept, 1)
+        clock.offset_us += 6 * MINUTE
+        app.run(burst=True)
+        assert (attempts, len(withheld(app))) == ([1], 1)
+
+
+@pytest.mark.parametrize("access", ["reachable", "unreachable"])
+def test_worker_without_the_policy_checks_late_jobs_or_requests_the_check(
+    swept: Swept, access: str, monkeypatch: Any, caplog: Any
+) -> None:
+    add_files(swept)
+    swept.do("ALTER TABLE note ADD title TEXT DEFAULT 'shared'")
+    monkeypatch.setenv("SWEPT_URL", swept.url)
+    clock, job = Clock(), {**JOB, "columns": ["path", "title"], "check_reuse": ["path"]}
+    policy = {**FILES, "database": "env:SWEPT_URL", "after_delete": job}
+    with swept.app(clock, notes=policy) as app, Redrive(swept.ledger, clock=clock) as worker:
+        removed, _ = record_jobs(worker), record_jobs(app)
+        enqueue_jobs(swept, app)
+        upload_again(swept, 1)
+        clock.offset_us += HOUR
+        if access == "unreachable":
+            monkeypatch.delenv("SWEPT_URL")
+            for _ in range(4):
+                worker.run(burst=True)
+                clock.offset_us += MINUTE
+            assert (removed, blocked(app, "failing")) == ([], [2])
+            assert any("remove" in message and "SWEPT_URL" in message for message in caplog.messages)
+            with monkeypatch.context() as patch:
+                patch.setenv("SWEPT_URL", swept.url)
+                upkeep(app)
+        worker.run(burst=True)
+        assert (removed, len(withheld(app))) == (["f2"], 1)
 
 
 def test_jobs_that_cannot_be_checked_wait_and_are_reported(swept_postgres: Swept, monkeypatch: Any) -> None:

@@ -6,6 +6,7 @@ them. Each job's idempotency key is stored with it, which makes repeating a rela
 
 from __future__ import annotations
 
+import json
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -50,6 +51,8 @@ class OutboxEntry(NamedTuple):
     payloads: dict[str, dict[str, Any]]
     """By the job's idempotency key."""
     lookups: tuple[ReuseLookup, ...]
+    check_reuse: bool | tuple[str, ...] = True
+    """The setting for a worker that does not have the job's policy."""
 
     @property
     def fields(self) -> frozenset[str]:
@@ -59,7 +62,7 @@ class OutboxEntry(NamedTuple):
     @property
     def kind(self) -> tuple[object, ...]:
         """Equal for the entries whose jobs can be checked together."""
-        return self.policy, self.handler, self.fields, self.lookups
+        return self.policy, self.handler, self.fields, self.lookups, self.check_reuse
 
 
 def add(
@@ -87,12 +90,25 @@ def has_handler(handlers: Collection[str]) -> sa.ColumnElement[bool]:
 def read(db: Connection, header: sa.Row[Any]) -> OutboxEntry:
     """Load the jobs of a row of ``OUTBOX``."""
     jobs = db.execute(sa.select(OUTBOX_PAYLOAD).where(OUTBOX_PAYLOAD.c.entry == header.id)).one()
-    lookups = tuple(
-        ReuseLookup(table, tuple(columns), tuple(fields), is_key)
-        for table, columns, fields, is_key in header.payloads.get("lookups", ())
-    )
+    lookups = _parse_lookups(header.payloads.get("lookups", ()))
     handler = jobs.handler.removesuffix(_CHECKED)
     return OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
+
+
+def encode_stamp(entry: OutboxEntry, checked_at: int) -> str:
+    """Return the text with which an enqueued job's reuse check can be repeated. It is a stored format."""
+    return json.dumps([checked_at, entry.policy, entry.tenant, entry.handler, entry.lookups, entry.check_reuse])
+
+
+def decode_stamp(stamp: str) -> tuple[OutboxEntry, int]:
+    """Return an entry without ID, sweep and jobs, and the time of the check."""
+    checked_at, policy, tenant, handler, lookups, setting = json.loads(stamp)
+    setting = setting if isinstance(setting, bool) else tuple(setting)
+    return OutboxEntry("", policy, "", tenant, handler, {}, _parse_lookups(lookups), setting), checked_at
+
+
+def _parse_lookups(rows: Sequence[Any]) -> tuple[ReuseLookup, ...]:
+    return tuple(ReuseLookup(table, tuple(columns), tuple(fields), is_key) for table, columns, fields, is_key in rows)
 
 
 def group_by_kind(entries: Sequence[OutboxEntry]) -> list[list[OutboxEntry]]:

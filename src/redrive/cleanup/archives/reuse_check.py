@@ -33,7 +33,7 @@ _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
 
 def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, str]:
     """Return the reason to withhold each job that has one, by idempotency key. The entries must be of one ``kind``."""
-    setting, lookups = _setting(policy, entries[0]), entries[0].lookups
+    setting, lookups = reuse_setting(policy, entries[0]), entries[0].lookups
     if not (setting and lookups):
         return {}
     # With one snapshot, a row that is being archived or restored is seen in one place or the other.
@@ -43,14 +43,14 @@ def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Seque
         return _ReuseCheck(catalog, entries).run(select_lookups(catalog, lookups, setting))
 
 
-def _setting(policy: RetentionPolicy, entry: OutboxEntry) -> bool | tuple[str, ...]:
-    """Return the present ``check_reuse`` of an entry's job, or the default if the policy has no single answer."""
+def reuse_setting(policy: RetentionPolicy, entry: OutboxEntry) -> bool | tuple[str, ...]:
+    """Return the present ``check_reuse`` of an entry's job, or the entry's own if the policy has no single answer."""
     settings = {
         job.check_reuse
         for job in policy.after_delete
         if job.handler == entry.handler and set(job.columns or policy.key_columns) == entry.fields
     }
-    return settings.pop() if len(settings) == 1 else True
+    return settings.pop() if len(settings) == 1 else entry.check_reuse
 
 
 class _ReuseCheck:

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.claims import claim, next_due
-from redrive.cleanup.archives.reuse_check import find_withheld
+from redrive.cleanup.archives.reuse_check import find_withheld, reuse_setting
 from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
@@ -21,6 +21,7 @@ from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.delivery import AcceptResult, HoldReason, NewDelivery
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WITHHELD
+from redrive.domain.job_options import NO_OPTIONS
 from redrive.domain.units import TEN_YEARS
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
@@ -59,14 +60,13 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
         except (sa.exc.DBAPIError, RedriveError) as exc:
             error = exc
             continue
+        setting, checked_at = reuse_setting(policy, entries[0]), ledger.estimate()
         for entry in entries:
             try:
-                _relay(target, entry, withheld, queue, ledger)
+                _relay(target, entry._replace(check_reuse=setting), withheld, checked_at, queue, ledger)
             except (Conflict, InvalidInput) as exc:
                 error = exc
-        for reason, count in Counter(withheld.values()).items():
-            message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
-            _log.warning(message, policy.name, count, entries[0].handler, reason)
+        log_withheld(policy.name, entries[0].handler, withheld)
     if error is not None:
         raise error
     return bool(groups)
@@ -97,9 +97,15 @@ def _claim_entries(
 
 
 def _relay(
-    target: SweptDatabase, entry: outbox.OutboxEntry, withheld: Mapping[str, str], queue: JobQueue, ledger: Ledger
+    target: SweptDatabase,
+    entry: outbox.OutboxEntry,
+    withheld: Mapping[str, str],
+    checked_at: int,
+    queue: JobQueue,
+    ledger: Ledger,
 ) -> None:
     jobs, held_jobs, rejected, problem = [], [], {}, ""
+    stamp = outbox.encode_stamp(entry, checked_at) if entry.check_reuse and entry.lookups else None
     for key, payload in entry.payloads.items():
         try:
             job = queue.prepare(entry.handler, payload, key, ledger_tenant(entry.tenant))
@@ -107,13 +113,11 @@ def _relay(
             rejected[key], problem = payload, exc.message
             continue
         if key in withheld:
-            # If the job expired, a replay of its handler's dead letters would run it.
-            job = job._replace(destination=WITHHELD, policy=replace(job.policy, max_age=TEN_YEARS))
             held_jobs.append((job, withheld[key]))
         else:
-            jobs.append(job)
+            jobs.append(job.with_options((job.options or NO_OPTIONS)._replace(reuse_check=stamp)))
     if held_jobs:
-        ledger.transact_sync(partial(_enqueue_held, ledger, held_jobs))
+        ledger.transact_sync(partial(enqueue_withheld, ledger, held_jobs))
     if jobs:
         queue.accept(jobs)
     with target.write_transaction() as db:
@@ -125,9 +129,19 @@ def _relay(
             db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
 
 
-def _enqueue_held(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, str]], tx: Tx, now: int) -> None:
+def log_withheld(policy: str, handler: str, withheld: Mapping[str, str]) -> None:
+    """Warn once for each reason to withhold jobs."""
+    for reason, count in Counter(withheld.values()).items():
+        message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
+        _log.warning(message, policy, count, handler, reason)
+
+
+def enqueue_withheld(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, str]], tx: Tx, now: int) -> None:
     """Enqueue jobs on hold, each with the reason in its history. A job that exists already is left as it is."""
-    results = ledger.accept_own(tx, now, [job._replace(hold=HoldReason.OPERATOR) for job, _ in jobs])
+    # If a job expired, a replay of its handler's dead letters would run it.
+    lasting = (job._replace(policy=replace(job.policy, max_age=TEN_YEARS)) for job, _ in jobs)
+    held = [job._replace(destination=WITHHELD, hold=HoldReason.OPERATOR) for job in lasting]
+    results = ledger.accept_own(tx, now, held)
     created = defaultdict(list)
     for result, (_, reason) in zip(results, jobs, strict=True):
         if result.decided is AcceptResult.CREATED:

@@ -1,0 +1,174 @@
+"""Repeat the reuse check of ``after_delete`` jobs that run late, whatever delayed them.
+
+One check covers a group of jobs. It replaces each job that must be withheld with a held one, and stores its time in the
+ledger for all workers. A worker that cannot check stores a request instead, for the workers that maintain the policy.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import threading
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final, Literal, NamedTuple
+
+import sqlalchemy as sa
+
+from redrive.cleanup.archive_storage import outbox
+from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
+from redrive.cleanup.archives.reuse_check import find_withheld
+from redrive.cleanup.database.archive_tables import are_installed
+from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import ledger_tenant
+from redrive.cleanup.runs.outbox_relay import JobQueue, enqueue_withheld, log_withheld
+from redrive.cleanup.selection.target import SweptDatabase, error_summary
+from redrive.domain.delivery import Lease
+from redrive.domain.identity import delivery_id
+from redrive.domain.job_options import options_of
+from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
+from redrive.domain.units import MINUTE, SECOND
+from redrive.errors import NotFound, RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
+from redrive.ledger.maintenance.election import release_turn, set_turn_time, try_acquire_turn
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.process.threads import to_daemon_thread
+
+VALID_US: Final = 5 * MINUTE
+"""How long a check is trusted. It exceeds the longest deferral, so that a requested check is valid when it is used."""
+GROUP_SIZE: Final = 10_000
+_RETRY_US: Final = MINUTE
+_PREFIX: Final = "reuse check "
+_REPLACEMENT: Final = "/withheld"
+"""Follows a job's idempotency key in the key of its held replacement."""
+_UNCHECKED: Final = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+_log = logging.getLogger("redrive.cleanup")
+
+
+class _JobGroup(NamedTuple):
+    """The jobs of a policy and handler among ``GROUP_SIZE`` consecutive deliveries."""
+
+    policy: str
+    handler: str
+    first_seq: int
+
+    def marker(self, event: Literal["requested", "started", "done"]) -> str:
+        """Return the name under which the ledger's maintenance table has the time of an event."""
+        return _PREFIX + json.dumps([event, *self])
+
+
+class LateJobs:
+    """Lets an ``after_delete`` job start only after a recent reuse check."""
+
+    def __init__(self, known: KnownPolicies, queue: JobQueue, ledger: Callable[[], Ledger]) -> None:
+        self._known, self._queue, self._ledger = known, queue, ledger
+        self._checking = threading.Lock()
+
+    async def screen(self, lease: Lease, stamp: str) -> Outcome | None:
+        """Return None if a job may start, or else the outcome that ends its lease without using an attempt."""
+        entry, checked_at = outbox.decode_stamp(stamp)
+        if abs(self._ledger().estimate() - checked_at) < VALID_US:  # a clock can be set back
+            return None
+        group = _JobGroup(entry.policy, lease.handler, lease.seq - lease.seq % GROUP_SIZE)
+        return await to_daemon_thread(self._screen, lease, group)
+
+    def serve_requests(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
+        """Run the checks that workers have requested, and return whether there were any. Deletes expired markers."""
+        ledger, did_work = self._ledger(), False
+        for marker, at in ledger.peek_sync(lambda tx: tx.rows(sql("maintenance_jobs"), (f"{_PREFIX}%",))):
+            event, *fields = json.loads(marker.removeprefix(_PREFIX))
+            group = _JobGroup(*fields)
+            is_ours = event == "requested" and group.policy == policy.name and group.handler in self._queue.handlers()
+            if is_ours and try_acquire_turn(ledger, group.marker("started"), _RETRY_US / SECOND):
+                self._check(group)
+                did_work = True
+            elif ledger.estimate() - at > 2 * VALID_US:
+                release_turn(ledger, marker)
+        return did_work
+
+    def _screen(self, lease: Lease, group: _JobGroup) -> Outcome | None:
+        if not (self._is_recent(group.marker("done"), VALID_US) or self._check_or_request(group)):
+            return _UNCHECKED
+        if not self._ledger().peek_sync(partial(_is_replaced, lease)):
+            return None
+        self._ledger().transact_sync(partial(_cancel_replaced, [lease.seq]))  # a check cannot cancel a dead letter
+        return THROTTLED  # any deferral completes the cancellation
+
+    def _is_recent(self, marker: str, within_us: int) -> bool:
+        rows = self._ledger().peek_sync(lambda tx: tx.rows(sql("maintenance_ran"), (marker,)))
+        return any(self._ledger().estimate() - at < within_us for (at,) in rows)
+
+    def _check_or_request(self, group: _JobGroup) -> bool:
+        """Return whether the group has been checked, by this call or by one that it waited for."""
+        with self._checking:
+            if self._is_recent(group.marker("done"), VALID_US):
+                return True
+            if self._is_recent(group.marker("requested"), _RETRY_US):
+                return False
+            try:
+                self._check(group)
+            except (sa.exc.DBAPIError, RedriveError) as exc:
+                problem = exc.message if isinstance(exc, RedriveError) else error_summary(exc)
+                message = "%s: late after_delete jobs of %s wait until a worker with this policy can check them: %s"
+                _log.warning(message, group.policy, group.handler, problem)
+                set_turn_time(self._ledger(), group.marker("requested"), self._ledger().estimate())
+                return False
+            return True
+
+    def _check(self, group: _JobGroup) -> None:
+        ledger, (target, policy) = self._ledger(), self._locate(group.policy)
+        entries, seqs = ledger.read_sync(partial(_read_jobs, group))
+        withheld: dict[str, str] = {}
+        for similar in outbox.group_by_kind(entries):
+            withheld |= find_withheld(target, policy, similar)
+        replacements = [
+            (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reason)
+            for entry in entries
+            for key, payload in entry.payloads.items()
+            if (reason := withheld.get(key))
+        ]
+
+        def record(tx: Tx, now: int) -> None:
+            tx.run(sql("maintenance_set"), (group.marker("done"), now))  # makes other workers wait
+            tx.run(sql("maintenance_forget"), (group.marker("requested"),))
+            if withheld:
+                _cancel_replaced([seqs[key] for key in withheld], tx, now)
+                enqueue_withheld(ledger, replacements, tx, now)
+
+        ledger.transact_sync(record)
+        log_withheld(group.policy, group.handler, withheld)
+
+    def _locate(self, name: str) -> tuple[SweptDatabase, RetentionPolicy]:
+        if (policy := self._known.configured.get(name) or self._known.removed().get(name)) is None:
+            raise unknown_policy(name, self._known.configured)
+        target = self._known.targets.for_policy(policy)
+        with target.read_transaction() as db:
+            if not are_installed(db):  # in this worker, the stored path or variable names another database
+                raise NotFound("sweeps are not installed in the database that this worker reached")
+        return target, policy
+
+
+def _read_jobs(group: _JobGroup, tx: Tx) -> tuple[list[outbox.OutboxEntry], dict[str, int]]:
+    """Return the group's jobs that can still run as outbox entries, and their seqs by idempotency key."""
+    entries: dict[str, outbox.OutboxEntry] = {}
+    seqs, params = {}, (group.handler, group.first_seq, group.first_seq + GROUP_SIZE)
+    for seq, key, payload, options in tx.rows(sql("reuse_runnable_jobs"), params):
+        if payload and (stamp := options_of(options).reuse_check):
+            if stamp not in entries:
+                entries[stamp], _ = outbox.decode_stamp(stamp)
+            entries[stamp].payloads[key], seqs[key] = json.loads(payload), seq
+    return [entry for entry in entries.values() if entry.policy == group.policy], seqs
+
+
+def _is_replaced(lease: Lease, tx: Tx) -> bool:
+    return any(
+        tx.rows(sql("identities_among"), (delivery_id(lease.handler, lease.tenant, key + _REPLACEMENT),))
+        for (key,) in tx.rows(sql("reuse_job_key"), (lease.seq,))
+    )
+
+
+def _cancel_replaced(seqs: Iterable[int], tx: Tx, now: int) -> None:
+    cancel(tx, now, lock_deliveries(tx, seqs), SYSTEM_ACTOR, "replaced by a withheld job; see: redrive status")
