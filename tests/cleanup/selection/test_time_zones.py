@@ -19,8 +19,10 @@ from tests.support.swept_support import HOLDS, POLICY, SCHEMA, Swept
 from redrive.cleanup.catalog.server_zones import UNKNOWN_ZONE, read_server_zones
 from redrive.cleanup.checks.suggest import suggest
 from redrive.cleanup.policies.options import build
+from redrive.cleanup.policies.scope import Scope
+from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.target import SweptDatabase
-from redrive.errors import InvalidInput
+from redrive.errors import ConfigError, InvalidInput
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-reads-ages")]
 
@@ -165,6 +167,113 @@ def test_holds_and_conditions_end_in_local_time(swept: Swept, option: str) -> No
     policy = EXPIRING | ENDING[option] | in_zone(swept, WEST)
     assert kept(swept, policy) == [1]
     assert sum("time zone" in text for text in warnings(swept, policy)) == (0 if "timezone" in policy else 2)
+
+
+def make_ending(swept: Swept) -> None:
+    """Create two old notes, each with a hold and a line. Note 0 ended two hours ago, and note 1 ends in two hours."""
+    make(swept, "2020-01-01", "2020-01-01", kind=swept.time)
+    swept.do(
+        "ALTER TABLE note ADD until TIMESTAMP",
+        f"ALTER TABLE note ADD seen {swept.time}",
+        *(
+            f"UPDATE note SET seen = current_timestamp, until = '{local(WEST, end, datetime.now(UTC))}' WHERE id = {n}"
+            for n, end in enumerate((-2, 2))
+        ),
+        "INSERT INTO hold SELECT id, tenant, id, until FROM note",
+        "CREATE TABLE line (id INTEGER PRIMARY KEY, tenant TEXT, note INTEGER, at TIMESTAMP, until TIMESTAMP)",
+        "INSERT INTO line SELECT id, tenant, id, at, until FROM note",
+        "CREATE VIEW running AS SELECT id FROM line WHERE until > current_timestamp",
+        'CREATE VIEW "Open" AS SELECT id FROM running',
+    )
+    if swept.url.startswith("postgres"):
+        swept.do(
+            "CREATE FUNCTION end_of(n bigint) RETURNS timestamptz STABLE LANGUAGE plpgsql"
+            " AS 'BEGIN RETURN (SELECT until FROM line WHERE id = n); END'",
+            "CREATE FUNCTION is_over(t timestamp) RETURNS boolean STABLE LANGUAGE sql AS 'SELECT t < now()'",
+        )
+
+
+IS_OPEN = 'id IN (SELECT id FROM "Open")'
+INDIRECT = {
+    "function": {"where": "end_of(id) < now()"},
+    "inlined_function": {"where": "is_over(until)", "archive": "1d"},
+    "view": {"where": 'NOT EXISTS (SELECT FROM "Open" o WHERE o.id = note.id)'},
+    "columns": {"where": "until < seen"},
+    "age": {"expires": "end_of(id)"},
+    "row_hold": {"holds": {"where": IS_OPEN}},
+    "hold_table": {"holds": {"table": "hold", "object": "note", "where": "end_of(note) > now()"}},
+    "declared": {"where": "is_over(until)", "timezone": WEST},
+}
+
+
+@pytest.mark.parametrize("case", INDIRECT)
+def test_functions_views_and_casts_read_local_time(swept_managed: Swept, case: str) -> None:
+    make_ending(swept_managed)
+    in_zone(swept_managed, "UTC" if case == "declared" else WEST)
+    assert kept(swept_managed, EXPIRING | INDIRECT[case], datetime.now(UTC)) == [1]
+
+
+@pytest.mark.parametrize(("operator", "action", "linked"), [("<", "delete", [1]), (">", "set_null", [0, 1])])
+def test_child_in_only_some_zones_keeps_its_parent(swept: Swept, operator: str, action: str, linked: list[int]) -> None:
+    make_ending(swept)
+    child = {"table": "line", "column": "note", "where": f"until {operator} current_timestamp", "action": action}
+    assert kept(swept, {**EXPIRING, "children": [child], **in_zone(swept, WEST)}) == [1]
+    with swept.engine.begin() as db:
+        assert db.exec_driver_sql("SELECT note FROM line ORDER BY id").scalars().all() == linked
+
+
+def test_child_inherits_holds_in_the_zone_of_its_parents_policy(swept: Swept) -> None:
+    make_ending(swept)
+    child = {"table": "note", "column": "id", "where": "until > current_timestamp"}
+    lines = {**EXPIRING, "table": "line", "holds": {"where": "id >= 0"}, "children": [child], "timezone": WEST}
+    assert kept(swept, EXPIRING, lines=lines) == [1]
+
+
+def test_interval_across_a_clock_change_is_not_early(swept: Swept) -> None:
+    now = datetime.now(UTC)
+    zone = WEST if now.astimezone(ZoneInfo(WEST)).dst() else "America/Santiago"
+    hours = min(
+        range(2400, 9600, 2400), key=lambda back: (now - timedelta(hours=back)).astimezone(ZoneInfo(zone)).dst()
+    )
+    make(swept, local(zone, -hours - 1.5, now), local(zone, -hours + 0.5, now))
+    start = (
+        f"datetime('now', '-{hours} hours')"
+        if swept.url.startswith("sqlite")
+        else f"now() - interval '{hours // 24} days'"
+    )
+    assert kept(swept, {**EXPIRING, "where": f"at < {start}", "timezone": zone}, now) == [1]
+
+
+def test_sql_that_reads_no_local_time_is_unchanged(swept_postgres: Swept) -> None:
+    make_ending(swept_postgres)
+    swept_postgres.do("CREATE VIEW recent AS SELECT id FROM note WHERE seen > date_trunc('day', now())")
+    where = "until IS NOT NULL AND lower(tenant) <> '' AND id NOT IN (SELECT id FROM recent)"
+    where += f" AND until AT TIME ZONE '{WEST}' < seen"
+    with swept_postgres.engine.begin() as db:
+        policies = [build("notes", **EXPIRING, where=where, timezone=zone) for zone in ("UTC", WEST)]
+        assert len({str(Rows.reflect(db, policy).is_due(Scope("acme", 0))) for policy in policies}) == 1
+
+
+def test_sql_that_would_ignore_the_zone_is_refused_with_a_working_remedy(swept: Swept) -> None:
+    make_ending(swept)
+    refused, remedy = [IS_OPEN], "id IN (SELECT id FROM line WHERE until > current_timestamp)"
+    if swept.url.startswith("postgres"):
+        refused, remedy = [IS_OPEN, "until > 'now'"], "is_open(id)"
+        swept.do(
+            "CREATE TABLE term (id INTEGER, until TIMESTAMP) PARTITION BY RANGE (until)",
+            f"CREATE TABLE old PARTITION OF term FOR VALUES FROM (MINVALUE) TO ('{local(WEST, 4, datetime.now(UTC))}')",
+            "INSERT INTO term SELECT id, until FROM line",
+            "CREATE OR REPLACE VIEW running AS SELECT id FROM term WHERE until > now()",
+            "CREATE FUNCTION is_open(bigint) RETURNS boolean STABLE LANGUAGE sql AS 'SELECT $1 IN (TABLE running)'",
+        )
+    for where in refused:
+        with swept.engine.begin() as db:
+            options = {**EXPIRING, "holds": {"where": where}}
+            Rows.reflect(db, build("notes", **options))
+            with pytest.raises(ConfigError) as error:
+                Rows.reflect(db, build("notes", **options, timezone=WEST))
+        assert where in error.value.message
+    assert kept(swept, {**EXPIRING, "holds": {"where": remedy}, "timezone": WEST}) == [1]
 
 
 def test_every_form_of_the_current_time_is_local(swept: Swept) -> None:

@@ -63,9 +63,9 @@ def has_archived_referrer(
     """Test whether an archived row that satisfies ``condition`` refers to the row ``target``."""
 
     def matches(row: FromClause) -> Test:
-        if link.where is None:
+        if (where := graph.link_where(link, "OR")) is None:
             return condition(row)
-        return sa.and_(condition(row), correlated_expression(link.where, row, link.table))
+        return sa.and_(condition(row), correlated_expression(where, row, link.table))
 
     # The database evaluates this once, which spares the search for each row if the table was never archived.
     has_parts = (

@@ -10,16 +10,25 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
-from redrive.cleanup.database.zones import UTC_ONLY, Zones, lacks_zone, reads_local_time
+from redrive.cleanup.database.times import is_before
+from redrive.cleanup.database.zones import (
+    UTC_ONLY,
+    Zones,
+    in_session_zone,
+    lacks_zone,
+    local_clock_copies,
+    reads_local_time,
+)
 from redrive.cleanup.policies.policy import (
     REFLECTED,
+    Child,
     Holds,
     RetentionPolicy,
     RowHold,
@@ -245,6 +254,8 @@ class Graph:
     server_zones: Zones = UTC_ONLY
     """The zones that are assumed for a policy without a ``timezone``."""
     hold_timezones: HoldTimezones = field(default_factory=dict)
+    zone_independent_sql: frozenset[str] = frozenset()
+    """The conditions and ``age`` expressions that PostgreSQL's catalog shows to read no time without a zone."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
@@ -285,6 +296,59 @@ class Graph:
     def hold_zones(self, holds: Holds | RowHold) -> Zones:
         """Return the zones in which to read the times of a hold source."""
         return self.zones(*self.declared_hold_zones(holds))
+
+    def declared_link_zones(self, link: TableLink) -> tuple[str | None, ...]:
+        """Return the ``timezone`` options of the policies that declare a child with the link's ``where``."""
+        policies = [policy for policy in (self.policy, *self.policy.peers) if _has_child_where(policy, link.where)]
+        return tuple(policy.timezone for policy in policies or [self.policy])
+
+    def user_sql(self) -> list[tuple[str, str, tuple[str | None, ...]]]:
+        """Return the table, text and declared zones of each condition and ``age`` expression."""
+        texts: list[tuple[str, str | None, tuple[str | None, ...]]] = []
+        for node in self.affected_nodes:
+            for policy in [rule.policy for rule in node.retentions] if node.path else [self.policy]:
+                age = policy.age if policy.age_is_expression else None
+                texts += [(node.table, sql, (policy.timezone,)) for sql in (policy.where, age)]
+            holders: list[Node | Owner] = [node, *node.owners]
+            for holder in holders:
+                for holds in (protection.holds for protection in holder.protections):
+                    table = holds.table if isinstance(holds, Holds) else holder.table
+                    texts.append((table, holds.where, self.declared_hold_zones(holds)))
+        links = [*(link for node in self.nodes for link in (*node.path, *node.incoming)), *self.owner_links]
+        texts += [(link.table, link.where, self.declared_link_zones(link)) for link in links if link.where]
+        return [(table, sql, declared) for table, sql, declared in dict.fromkeys(texts) if sql]
+
+    def in_zones(self, where: str | None, row: sa.FromClause, zones: Zones, joiner: Literal["AND", "OR"]) -> str | None:
+        """Join a condition with its readings in ``zones``. Choose the ``joiner`` that deletes less.
+
+        The original always remains, so that indexes apply and no zone deletes more than UTC does.
+        """
+        if where is None:
+            return None
+        copies = local_clock_copies(where, row, zones)
+        copies += [in_session_zone(where, zone) for zone in self._session_zones(where, zones)]
+        return f" {joiner} ".join(f"({sql}\n)" for sql in (where, *copies)) if copies else where
+
+    def link_where(self, link: TableLink, joiner: Literal["AND", "OR"]) -> str | None:
+        """Return the condition that a link's ``where`` holds in all (AND) or any (OR) of its zones."""
+        return link.where and self.in_zones(
+            link.where, self.table(link.table), self.zones(*self.declared_link_zones(link)), joiner
+        )
+
+    def is_older(
+        self, policy: RetentionPolicy, table: str, row: sa.FromClause, cutoff: sa.ColumnElement[int]
+    ) -> sa.ColumnElement[bool]:
+        """Test whether a row's age is before ``cutoff`` in every zone that it may be in."""
+        age = self.age(policy, table, row)
+        tests = [is_before(age, policy.unit, cutoff, self.age_zones(policy, table))]
+        for zone in self._session_zones(policy.age, self.zones(policy.timezone)) if policy.age_is_expression else ():
+            type_name = "bigint" if policy.unit else str(age.type) if lacks_zone(age) else "timestamptz"
+            local_age = evaluate_on_row(in_session_zone(policy.age, zone, type_name), row, age.type)
+            tests.append(is_before(local_age, policy.unit, cutoff, (zone,) if lacks_zone(age) else UTC_ONLY))
+        return sa.and_(*tests)
+
+    def _session_zones(self, sql: str, zones: Zones) -> list[str]:
+        return [zone for zone in zones if zone != "UTC" and self.is_postgres and sql not in self.zone_independent_sql]
 
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
@@ -501,6 +565,10 @@ def time_options(holds: Holds | RowHold) -> Holds | RowHold:
     return (
         Holds(last_name(holds.table), released=holds.released, where=holds.where) if isinstance(holds, Holds) else holds
     )
+
+
+def _has_child_where(parent: RetentionPolicy | Child, where: str | None) -> bool:
+    return any(child.where == where or _has_child_where(child, where) for child in (*parent.children, *parent.set_null))
 
 
 def _hold_term(table: str, holds: Holds | RowHold) -> str:

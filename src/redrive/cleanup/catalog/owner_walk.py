@@ -91,13 +91,13 @@ class _OwnerWalk:
         self.is_chain = False
         """Whether the walk follows the references of any owner."""
         for row, query, owners in origins:
-            if references := _onward_references(row, owners):
+            if references := _onward_references(graph, row, owners):
                 self._add_cte(with_planner_fence(query.add_columns(*_labelled(references))), owners)
         while pending := self._pending:
             # No other stop can lead to the one that has the longest way left.
             stop = pending.pop(max(pending, key=lambda key: max(len(owner.path) for owner in pending[key].owners)))
             row = graph.table(stop.step.parent).alias()
-            references, result = _onward_references(row, stop.owners), evaluate(stop, row)
+            references, result = _onward_references(graph, row, stop.owners), evaluate(stop, row)
             self.is_chain |= stop.step.recursive or bool(references)
             lookup: sa.Select[Any] = sa.select(*_labelled(references if result is None else [*references, result]))
             lookup = lookup.with_for_update(read=True) if lock else lookup
@@ -129,7 +129,9 @@ class _OwnerWalk:
         query = sa.select(sa.union_all(*arrivals).subquery()) if arrivals[1:] else arrivals[0]
         if step.recursive:
             chain, parent = query.cte(recursive=True), self._graph.table(step.parent).alias()
-            ancestors = self._look_up(step, chain, parent, sa.select(*_labelled(_references(step, parent))))
+            ancestors = self._look_up(
+                step, chain, parent, sa.select(*_labelled(_references(self._graph, step, parent)))
+            )
             self.ctes.append(chain := chain.union(ancestors))
             return chain
         # Equal references can point to different rows if the types differ, or the collations, which SQLite's omit.
@@ -159,16 +161,16 @@ def _by_next_step(owners: Iterable[Owner]) -> dict[OwnerStep, list[Owner]]:
     return groups
 
 
-def _onward_references(row: FromClause, owners: Iterable[Owner]) -> _Columns:
-    return [column for step in _by_next_step(owners) for column in _references(step, row)]
+def _onward_references(graph: Graph, row: FromClause, owners: Iterable[Owner]) -> _Columns:
+    return [column for step in _by_next_step(owners) for column in _references(graph, step, row)]
 
 
-def _references(step: OwnerStep, row: FromClause) -> _Columns:
+def _references(graph: Graph, step: OwnerStep, row: FromClause) -> _Columns:
     """Return a row's foreign key columns for each link in ``step``, as NULL if the link's ``where`` rejects it."""
     return [
         row.c[name]
-        if link.where is None
-        else sa.case((correlated_expression(link.where, row, link.table), row.c[name]))
+        if (where := graph.link_where(link, "OR")) is None
+        else sa.case((correlated_expression(where, row, link.table), row.c[name]))
         for link in step.links
         for name in link.columns
     ]

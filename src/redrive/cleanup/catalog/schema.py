@@ -27,6 +27,7 @@ from redrive.cleanup.catalog.links import declared_path, set_null_link, tenant_p
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
+from redrive.cleanup.catalog.zone_dependence import zone_independent_sql
 from redrive.cleanup.database import identifiers
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
 from redrive.errors import ConfigError
@@ -182,7 +183,7 @@ class _Builder:
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
         )
         hold_tables = [source.holds.table for source in root.protections if isinstance(source.holds, Holds)]
-        return replace(
+        graph = replace(
             graph,
             altered_tables=tuple(self._altered_tables),
             server_zones=catalog.server_zones,
@@ -192,6 +193,7 @@ class _Builder:
             has_row_addresses=catalog.has_row_addresses(root.table),
             has_small_hold_tables=bool(hold_tables) and all(map(catalog.is_small, hold_tables)),
         )
+        return replace(graph, zone_independent_sql=zone_independent_sql(catalog.db, graph))
 
     def protecting_tables(self) -> list[str]:
         """Return the tables that the policy changes, and those that own their rows."""

@@ -75,7 +75,7 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         table, column_type = graph.table(name), graph.types[name][holds.column]
         if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
             continue
-        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit, graph.hold_zones(holds))))):
+        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit, graph)))):
             continue
         column = db.dialect.identifier_preparer.quote(holds.column)
         hint = (

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.server_zones import UNKNOWN_ZONE
 from redrive.cleanup.checks.hold_check import Problem, note
-from redrive.cleanup.database.zones import HOST_ZONE, UTC_ONLY, with_local_clocks
+from redrive.cleanup.database.zones import HOST_ZONE, UTC_ONLY
 from redrive.cleanup.legal_holds.hold_links import holders
 from redrive.cleanup.policies.policy import Holds
 
@@ -51,21 +51,22 @@ def log_zone_warnings(graph: Graph) -> None:
 
 def _undeclared_times(graph: Graph) -> Iterator[str]:
     """Name the ages, hold columns and conditions that depend on a zone which their policy does not declare."""
-    conditions = []
     policies = [(node.table, retention.policy) for node in graph.nodes for retention in node.retentions]
     for table, policy in [(graph.root.table, graph.policy), *policies]:
-        if policy.timezone is None:
-            conditions.append((table, policy.where))
-            if graph.age_lacks_zone(policy, table):
-                yield f"{policy.table}.{policy.age}"
+        if policy.timezone is None and graph.age_lacks_zone(policy, table):
+            yield f"{policy.table}.{policy.age}"
     for holder in holders(graph.affected_nodes):
         for holds in (protection.holds for protection in holder.protections):
             table, column = (holds.table, holds.released) if isinstance(holds, Holds) else (holder.table, holds.column)
-            if None in graph.declared_hold_zones(holds):
-                conditions.append((table, holds.where))
-                # A date ends a hold only when it is over in every zone.
-                if column and isinstance(kind := graph.types[table][column], sa.DateTime) and not kind.timezone:
-                    yield f"{table}.{column}"
-    for table, where in conditions:
-        if with_local_clocks(where, graph.table(table), graph.server_zones, "AND") != where:
-            yield f"a time in the condition ({where}) on {table}"
+            kind = graph.types[table][column] if column else None
+            # A date ends a hold only when it is over in every zone.
+            if None in graph.declared_hold_zones(holds) and isinstance(kind, sa.DateTime) and not kind.timezone:
+                yield f"{table}.{column}"
+    ages = {graph.policy.age, *(policy.age for _, policy in policies)}
+    for table, sql, declared in graph.user_sql():
+        if (
+            None in declared
+            and sql not in ages
+            and graph.in_zones(sql, graph.table(table), graph.server_zones, "AND") != sql
+        ):
+            yield f"a time that the condition ({sql}) on {table} may read"

@@ -1,14 +1,15 @@
 """Compare instants with times that are stored without a zone.
 
 Such a time has passed only if it has in every zone that it may be in. Conversions apply to the instant and never to the
-column, so that indexes and partition pruning still work. They do not use the session's zone, which is always UTC.
+column, so that indexes and partition pruning still work. They do not use the session's zone, which is UTC
+except inside :func:`in_session_zone`.
 """
 
 from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Literal
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 import sqlalchemy as sa
@@ -24,10 +25,12 @@ HOST_ZONE: Final = "local time"
 """Stands in for the zone of this process, whose name Python does not know. Only SQLite can use it."""
 CLOCK_CHANGE_US: Final = 2 * HOUR
 """The longest daylight-saving gap or overlap."""
+_SEASON_US: Final = 122 * DAY
+"""Of three instants this far apart, one is in standard time."""
 _LATEST: Final = 7000 * 365 * DAY
 """An instant that ``datetime`` can represent in any zone."""
 _OFFSET: Final = re.compile(r":\d\d(\.\d+)?\s*([Zz]|[+-]\d\d:\d\d)\s*$")
-_TIME_CAST: Final = re.compile(r"\b(to_)?(timestamp(tz)?|date)\b", re.IGNORECASE)
+TIME_CAST: Final = re.compile(r"\b(to_)?(timestamp(tz)?|date)\b", re.IGNORECASE)
 _UNLESS_CONVERTED: Final = r"(?!\"?(?:\s+at)?\s+time\s+zone\b)"
 _CLOCK: Final = re.compile(
     r"(?P<clock>\b(?:pg_catalog\.)?(?:now|(?:transaction|statement|clock)_timestamp)\s*\(\s*\)"
@@ -46,7 +49,7 @@ def lacks_zone(column: ColumnElement[Any]) -> bool:
 
 def reads_local_time(sql: str, row: sa.FromClause) -> bool:
     """Return whether SQL on a row may read a time without a zone: from a column, parsed text or a subquery."""
-    parsed_types = (sa.String, sa.JSON) if _TIME_CAST.search(sql) else ()
+    parsed_types = (sa.String, sa.JSON) if TIME_CAST.search(sql) else ()
     columns = (column for column in row.c if lacks_zone(column) or isinstance(column.type, parsed_types))
     words = ["select", *(re.escape(column.name) for column in columns)]
     return re.search(rf"\b({'|'.join(words)})\b{_UNLESS_CONVERTED}", sql, re.IGNORECASE) is not None
@@ -104,21 +107,41 @@ def sqlite_local_time(instant: int, zones: str, margin_us: int, compared_with: o
     return instant + min(offset or timedelta() for offset in offsets) // timedelta(microseconds=1)
 
 
-def with_local_clocks(where: str | None, row: sa.FromClause, zones: Zones, joiner: Literal["AND", "OR"]) -> str | None:
-    """Join a condition with a copy for each zone, in which the current time is that zone's local time.
+def in_session_zone(sql: str, zone: str, type_name: str = "boolean") -> str:
+    """Make PostgreSQL evaluate SQL, with its casts, functions and views, as a session in ``zone`` would.
 
-    The original always remains, because the condition may also compare times that have a zone. Choose the ``joiner``
-    that deletes less.
+    An array's elements are evaluated in order. If the SQL fails, the rollback restores the zone.
     """
-    if where is None or zones == UTC_ONLY or not reads_local_time(where, row):
-        return where
+    enter, leave = (f"set_config('timezone', '{name}', true)" for name in (zone.replace("'", "''"), "UTC"))
+    return f"CAST((ARRAY[{enter}, CAST(({sql}\n) AS text), {leave}])[2] AS {type_name})"
+
+
+def reads_clock(sql: str, *, is_postgres: bool) -> bool:
+    """Return whether SQL itself reads the current time."""
+    return _with_local_clock(sql, "UTC", 0, is_postgres=is_postgres) != sql
+
+
+def local_clock_copies(where: str, row: sa.FromClause, zones: Zones) -> list[str]:
+    """Return copies of a condition in which the current time is each zone's earliest local time.
+
+    Arithmetic may reach across a clock change, so it also gets a copy in standard time.
+    """
     is_postgres = any(map(is_typed, row.c))
-    copies = [_with_local_clock(where, zone, is_postgres=is_postgres) for zone in zones if zone != "UTC"]
-    return where if where in copies else f" {joiner} ".join(f"({sql}\n)" for sql in (where, *copies))
+    if zones == UTC_ONLY or not (reads_local_time(where, row) and reads_clock(where, is_postgres=is_postgres)):
+        return []
+    margins = [CLOCK_CHANGE_US, _SEASON_US] if re.search(r"[-+]", where) else [CLOCK_CHANGE_US]
+    return [
+        _with_local_clock(where, zone, margin, is_postgres=is_postgres)
+        for zone in zones
+        if zone != "UTC"
+        for margin in margins
+    ]
 
 
-def _with_local_clock(where: str, zone: str, *, is_postgres: bool) -> str:
-    instant = local_time(current_instant(is_postgres=is_postgres), (zone,), is_postgres=is_postgres)
+def _with_local_clock(where: str, zone: str, margin_us: int, *, is_postgres: bool) -> str:
+    instant = local_time(
+        current_instant(is_postgres=is_postgres), (zone,), is_postgres=is_postgres, margin_us=margin_us
+    )
     seconds = instant / SECOND
     # PostgreSQL computes a subquery once, not per row.
     time = (

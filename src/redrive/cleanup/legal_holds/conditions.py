@@ -30,8 +30,7 @@ from redrive.cleanup.database.columns import (
     without_length,
 )
 from redrive.cleanup.database.identifiers import normalized_id_sql
-from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_before, is_not_true
-from redrive.cleanup.database.zones import with_local_clocks
+from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds import holds
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, last_name
 from redrive.process.shared_objects import create_dicts
@@ -105,6 +104,13 @@ class Conditions:
             self._direct_sources.append((node, protection, or_(*tests)))
         if node.retentions:
             self.blocked.append((node.table, self._any_descendant(node, row, self._is_retained(node, row))))
+        for link in (child.path[-1] for child in (*node.children, *node.set_null)):
+            # A row that is a child in only some zones may be neither deleted nor orphaned, so its parent waits.
+            if (in_any := self._graph.link_where(link, "OR")) != link.where:
+                is_disputed = condition(f"({in_any}) AND ({self._graph.link_where(link, 'AND')}) IS NOT TRUE")
+                disputed = filtered_alias(self._graph.table(link.table), is_disputed)
+                test = any_row(disputed, join_condition(link, disputed, row))
+                self.blocked.append((link.table, self._any_descendant(node, row, test)))
         for reference in node.references:
             test = self._any_descendant(node, row, self._is_referenced(reference, row))
             if reference.is_hold:
@@ -124,7 +130,7 @@ class Conditions:
         sources: list[tuple[Protection, Test]] = [(protection, sa.true()) for protection in node.protections]
         for protection, link in node.parent_key_protections():
             is_set = (row.c[name].is_not(None) for name in protection.names if name not in unknown_columns)
-            sources.append((protection, and_(evaluate_on_row(link.where, row), *is_set)))
+            sources.append((protection, and_(evaluate_on_row(self._graph.link_where(link, "OR"), row), *is_set)))
         for protection, applies in sources:
             source = protection.holds
             if isinstance(source, Holds) and unknown_columns.intersection(protection.names):
@@ -162,14 +168,15 @@ class Conditions:
         for retention in node.retentions:
             policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
             cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
-            zones = self._graph.age_zones(policy, node.table)
-            expired = and_(is_at_or_after(age, policy.unit, EARLIEST), is_before(age, policy.unit, cutoff, zones))
+            expired = and_(
+                is_at_or_after(age, policy.unit, EARLIEST), self._graph.is_older(policy, node.table, row, cutoff)
+            )
             tests.append(and_(func.coalesce(self._is_selected(policy, row, "OR"), sa.false()), is_not_true(expired)))
         return or_(*tests)
 
     def _is_selected(self, policy: RetentionPolicy, row: FromClause, joiner: Literal["AND", "OR"]) -> Test:
         """Test whether a row matches a policy's ``where`` in all (AND) or any (OR) of the zones of its times."""
-        return evaluate_on_row(with_local_clocks(policy.where, row, self._graph.zones(policy.timezone), joiner), row)
+        return evaluate_on_row(self._graph.in_zones(policy.where, row, self._graph.zones(policy.timezone), joiner), row)
 
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
@@ -191,9 +198,7 @@ class Conditions:
         """Yield the tests that a row is not held by its own columns."""
         for protection in node.protections:
             if isinstance(protection.holds, RowHold):
-                yield ~holds.has_hold_flag(
-                    protection.holds, row, protection.unit, self._graph.hold_zones(protection.holds)
-                )
+                yield ~holds.has_hold_flag(protection.holds, row, protection.unit, self._graph)
 
     # Paths from the root to a node
 

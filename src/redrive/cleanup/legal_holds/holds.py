@@ -14,7 +14,7 @@ from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection
 from redrive.cleanup.database.columns import any_row, are_comparable, evaluate_on_row
 from redrive.cleanup.database.identifiers import may_be_uuid, normalize_id, normalized_id_sql
 from redrive.cleanup.database.times import has_passed, is_false, is_not_true, is_true, is_unset
-from redrive.cleanup.database.zones import UTC_ONLY, Zones, with_local_clocks
+from redrive.cleanup.database.zones import UTC_ONLY, Zones
 from redrive.cleanup.policies.policy import Holds, RowHold, as_tuple
 
 
@@ -28,7 +28,7 @@ def held(
     """
     holds = protection.holds
     if isinstance(holds, RowHold):
-        return [has_hold_flag(holds, rows, protection.unit, graph.hold_zones(holds))]
+        return [has_hold_flag(holds, rows, protection.unit, graph)]
     active_holds = open_holds(graph, holds, protection.unit)
     tenant_matches = applies_to(holds, active_holds, tenant)
     if holds.object is None:
@@ -58,20 +58,20 @@ def held(
     return tests
 
 
-def has_hold_flag(hold: RowHold, rows: sa.FromClause, unit: str | None, zones: Zones = UTC_ONLY) -> ColumnElement[bool]:
+def has_hold_flag(
+    hold: RowHold, rows: sa.FromClause, unit: str | None, graph: Graph | None = None
+) -> ColumnElement[bool]:
     """Test whether a row is held by its own columns."""
     if hold.column is None:
-        return _not_false(hold.where, rows, zones)
-    column = rows.c[hold.column]
-    return and_(
-        is_not_true(or_(is_unset(column), has_passed(column, unit, zones))), _not_false(hold.where, rows, zones)
-    )
+        return _not_false(hold, rows, graph)
+    column, zones = rows.c[hold.column], graph.hold_zones(hold) if graph else UTC_ONLY
+    return and_(is_not_true(or_(is_unset(column), has_passed(column, unit, zones))), _not_false(hold, rows, graph))
 
 
 def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     """Select the holds that are in force."""
     table, zones = graph.table(holds.table), graph.hold_zones(holds)
-    tests = [_not_false(holds.where, table, zones)]
+    tests = [_not_false(holds, table, graph)]
     if holds.released is not None:
         # SQLite stores true as 1, but an integer column with a unit stores times, as it does on PostgreSQL.
         if unit is not None and isinstance(graph.types[holds.table][holds.released], sa.Integer):
@@ -155,9 +155,9 @@ def _match_without_index(
     return sa.case((and_(*only_if, is_listed), sa.true()), else_=sa.false())
 
 
-def _not_false(where: str | None, row: sa.FromClause, zones: Zones) -> ColumnElement[bool]:
+def _not_false(holds: Holds | RowHold, row: sa.FromClause, graph: Graph | None) -> ColumnElement[bool]:
     """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
-    where = with_local_clocks(where, row, zones, "OR")
+    where = graph.in_zones(holds.where, row, graph.hold_zones(holds), "OR") if graph else holds.where
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
 
 

@@ -34,7 +34,6 @@ from redrive.cleanup.database.columns import (
     table_clause,
     without_length,
 )
-from redrive.cleanup.database.zones import with_local_clocks
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
@@ -89,7 +88,7 @@ class Rows:
         self._age = graph.age(policy, graph.root.table, self._table)
         """The timestamp that determines when a row expires."""
         self._age_zones = graph.age_zones(policy, graph.root.table)
-        self._where = with_local_clocks(policy.where, self._table, graph.zones(policy.timezone), "AND")
+        self._where = graph.in_zones(policy.where, self._table, graph.zones(policy.timezone), "AND")
         self._key = [self._table.c[name] for name in graph.key]
         self._order = [self._age, *self._key]
         """The order in which rows are swept. A row's values for these columns are its position."""
@@ -175,7 +174,8 @@ class Rows:
         for node in self.graph.deletion_order:
             table = self.graph.table(node.table)
             link = node.path[-1]
-            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter), condition(link.where)]
+            matches = condition(self.graph.link_where(link, "AND"))
+            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter), matches]
             if link.table == link.parent:  # a row that refers to itself is deleted as the parent
                 filters.append(times.is_not_true(join_condition(link, table, table)))
             deletions.append(sa.delete(table).where(*filters, *self.conditions.not_held_conditions(node, table)))
@@ -185,7 +185,8 @@ class Rows:
         """Clear the references of a node's ``set_null`` children. Call this just before deleting the node's rows."""
         for referrer in node.set_null:
             table, link = self.graph.table(referrer.table), referrer.path[-1]
-            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter), condition(link.where)]
+            matches = condition(self.graph.link_where(link, "AND"))
+            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter), matches]
             db.execute(sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null())), parameters)
 
     @cached_property
@@ -432,7 +433,9 @@ class Rows:
         if bounded:  # hide this bound from the index, so that the scan starts at the scope's own lower bound
             has_time = has_time.is_(sa.true())
         return and_(
-            has_time, times.is_before(self._age, self.policy.unit, cutoff, self._age_zones), condition(self._where)
+            has_time,
+            self.graph.is_older(self.policy, self.graph.root.table, self._table, cutoff),
+            condition(self._where),
         )
 
     def _cutoff(self, tenant: ColumnElement[Any]) -> ColumnElement[int]:

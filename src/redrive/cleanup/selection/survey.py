@@ -159,7 +159,7 @@ def _count_open_holds(rows: Rows, source: _Source) -> Any:
     if isinstance(holds, Holds):
         return _count_query(open_holds(rows.graph, holds, unit))
     table = rows.graph.table(name)
-    return _count_query(table).where(has_hold_flag(holds, table, unit, rows.graph.hold_zones(holds)))
+    return _count_query(table).where(has_hold_flag(holds, table, unit, rows.graph))
 
 
 def _count_query(table: sa.FromClause) -> Any:

@@ -21,3 +21,29 @@ WHERE name = 'TimeZone' AND source IN ('client', 'user', 'database user')
 -- A zone counts as UTC if it has had no other offset for 30 years.
 SELECT CASE WHEN bool_and(date_part('timezone', sample) = 0) THEN 'UTC' ELSE current_setting('timezone') END
 FROM generate_series(now(), now() - interval '30 years', interval '-1 month') AS sample
+
+-- name: zone_dependencies (postgres)
+-- What SQL on :table can reach by :names, directly or through views. The body of a function may read anything.
+WITH RECURSIVE used (catalog, object, part) AS (
+    SELECT tableoid, oid, 0 FROM pg_proc WHERE proname = ANY(CAST(:names AS name[]))
+    UNION SELECT c.tableoid, c.oid, attnum
+    FROM pg_class c LEFT JOIN pg_attribute ON attrelid = c.oid AND attname = ANY(CAST(:names AS name[]))
+    WHERE c.oid = to_regclass(:table) OR (:has_subquery AND relname = ANY(CAST(:names AS name[])))
+    UNION SELECT refclassid, refobjid, refobjsubid
+    FROM used JOIN pg_rewrite r ON catalog = 'pg_class'::regclass AND ev_class = object AND ev_type = '1'
+    JOIN pg_depend ON classid = r.tableoid AND objid = r.oid
+)
+SELECT bool_or(lacks_zone) AS reads_local_time, bool_or(typcategory IN ('S', 'U')) AS reads_text,
+    bool_or(lanname NOT IN ('c', 'internal') AND pronamespace <> 'pg_catalog'::regnamespace) AS calls_function,
+    bool_or(lacks_zone AND object <> to_regclass(:table) AND attnum = ANY(partattrs)) AS reads_partition_key,
+    coalesce(string_agg(DISTINCT pg_get_viewdef(object), ' '), '') AS views
+FROM used
+LEFT JOIN (pg_proc p JOIN pg_language l ON l.oid = prolang) ON (catalog, object) = (p.tableoid, p.oid)
+LEFT JOIN pg_attribute ON catalog = 'pg_class'::regclass AND (attrelid, attnum) = (object, part)
+LEFT JOIN pg_partitioned_table ON partrelid = attrelid
+LEFT JOIN pg_type t ON t.oid = atttypid,
+LATERAL (SELECT typcategory = 'C' OR typoutput IN ('timestamp_out'::regproc, 'date_out'::regproc, 'time_out'::regproc)
+    OR typname ~ '^_(timestamp|date)$|^(ts|date)(multi)?range$') AS kind (lacks_zone)
+
+-- name: view_definitions (sqlite)
+SELECT lower(name) AS name, sql FROM sqlite_master WHERE type = 'view'
