@@ -78,7 +78,14 @@ def add(
     db.execute(sa.insert(OUTBOX), {**entry, "payloads": {"written_at": now, "lookups": lookups}})
     jobs = {"entry": entry_id, "handler": job.handler + (_CHECKED if lookups else ""), "payloads": payloads}
     db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
-    return OutboxEntry(id=entry_id, **origin, handler=job.handler, payloads=payloads, lookups=tuple(lookups))
+    return OutboxEntry(
+        id=entry_id,
+        **origin,
+        handler=job.handler,
+        payloads=payloads,
+        lookups=tuple(lookups),
+        check_reuse=True,
+    )
 
 
 def has_handler(handlers: Collection[str]) -> sa.ColumnElement[bool]:
