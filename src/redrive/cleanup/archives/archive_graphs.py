@@ -202,7 +202,11 @@ class _DroppedTables:
             list(self._nodes(part.layout)) if only is None or table in only else []
             for part, table in zip(parts, tables, strict=True)
         ]
-        policy = replace(blank_policy(self._record.policy.name, ARCHIVE.name), age="expires_at")
+        policy = replace(
+            blank_policy(self._record.policy.name, ARCHIVE.name),
+            age="expires_at",
+            timezone=self._record.policy.timezone,
+        )
         graph = Graph(
             policy=policy,
             root=Node(ARCHIVE.name, (), declared=True),
