@@ -10,11 +10,14 @@ from tests.support.hangs import LOCATION, report_hang
 from tests.support.reads_support import BUSY, LEDGERS, OK, ledger_location
 
 from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE
-from redrive.domain.worker_report import EndTally, WorkerReport
+from redrive.domain.worker_report import EndTally, HandlerTally, TenantTally, WorkerReport
 from redrive.errors import NotFound
 from redrive.insight.why import Insight
+from redrive.ledger.limits import gates
+from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="Permanent")
@@ -29,6 +32,10 @@ def world(request, tmp_path, monkeypatch):
 
 def severities(world, **options):
     return {blocker.code: blocker.severity for blocker in world.app.insight.health(**options).blockers}
+
+
+def health_url_status(world):
+    return world.rig.browser().get("/healthz").json()["status"]
 
 
 def enqueue_ordered(world, count, prefix, **options):
@@ -87,9 +94,63 @@ def test_backlog_that_moves_is_healthy_however_old(world):
 def test_queue_behind_long_healthy_jobs_grows_more_severe(world):
     enqueue(world.rig, 12)
     world.desk.reserve(10, lease_us=HOUR)
-    for minutes, expected in ((4, None), (1, "warning"), (25, "incident")):
+    for minutes, expected in ((3, None), (2, "warning"), (25, "incident")):
         world.wait(minutes * MINUTE)
         assert severities(world).get("not_starting") == expected
+
+
+@pytest.mark.slow_except("sqlite")
+@pytest.mark.full_except("sqlite", "postgres")
+@pytest.mark.parametrize(
+    ("served", "turns", "waited_us", "severity"),
+    [("zoe", 10, HOUR, "incident"), ("zoe", 1, 0, "incident"), ("zoe", 1, HOUR, "info"), ("acme", 10, HOUR, "info")],
+    ids=["overtaken", "alone", "long_round", "draining"],
+)
+def test_tenant_that_gets_no_turn_is_an_incident_without_a_cause(world, served, turns, waited_us, severity):
+    enqueue(world.rig, 3)
+    world.wait(4 * MINUTE)
+    tenants, handlers = [TenantTally(served, turns, waited_us, waited_us)], [HandlerTally("job", turns, 0, 0, {}, {})]
+    world.report(WorkerReport(tenants, ends=[EndTally("job", "", "delivered", "ok", turns)], handlers=handlers))
+    assert severities(world) == severities(world, tenant="acme") == {"not_starting": severity}
+    assert health_url_status(world) == "ok"
+
+
+def test_tenant_behind_another_tenants_long_jobs_is_an_incident_unless_it_is_paused(world):
+    enqueue(world.rig, 10, tenant="zoe")
+    world.desk.reserve(10, lease_us=HOUR)
+    enqueue(world.rig, 1)
+    world.wait(4 * MINUTE)
+    assert [(blocker.tenant, blocker.severity) for blocker in world.app.insight.health().blockers] == [
+        ("acme", "incident")
+    ]
+    world.app.operations.pausing.pause(ACME, reason="moving")
+    assert severities(world) == {"paused": "warning"}
+
+
+@pytest.mark.parametrize("code", ["throttled", "breaker_open"])
+def test_protection_of_the_teams_own_service_does_not_excuse_stopped_work(world, code):
+    def close(tx, now):
+        for name in ("billing", world.endpoint):
+            if code == "throttled":
+                gates.block(tx, now, Gate(GateKind.DESTINATION, name), now + 3 * MINUTE, "http_429")
+            else:
+                tx.rows(sql("breaker_set"), (name, 1, now, now + 3 * MINUTE, 1))
+
+    def incidents():
+        blockers = world.app.insight.health().blockers
+        return [(blocker.code, blocker.name) for blocker in blockers if blocker.severity == "incident"]
+
+    enqueue(world.rig, 2, destination="billing")
+    world.publish(2)
+    for expected in ([], [(code, "billing")]):
+        world.app.ledger.transact_sync(close)
+        world.wait(2 * MINUTE)
+        assert incidents() == expected
+    assert health_url_status(world) == "ok"
+    world.wait(2 * MINUTE)
+    world.report(WorkerReport(ends=[EndTally("job", "billing", "delivered", "ok", 1)]))
+    world.app.ledger.transact_sync(close)
+    assert incidents() == []
 
 
 def test_sequence_whose_turn_is_never_given_is_reported(world):

@@ -84,6 +84,7 @@ def test_group_covers_waiting_and_dead_jobs_until_its_backlog_is_gone(rig: Conso
     leases = rig.desk.reserve(5)
     assert (rig.app.failures.get(group.id).waiting, rig.app.failures.get(group.id).trend) == (4, "falling")
     rig.desk.end_all([rig.desk.closing(lease, OK) for lease in leases])
+    work(rig, OK, 1, tenant="zoe")
     (group,) = groups(rig)
     assert (group.waiting, group.dead, group.state, group.can_recover) == (0, 2, "recovered", True)
     rig.desk.change("UPDATE @dead_letter SET state = 'discarded'")
@@ -104,8 +105,9 @@ def test_transient_failures_snoozes_and_throttling_are_not_failing(rig: ConsoleR
     assert states(rig) == {"job": "retrying", "mail": "retrying", "sync": "retrying"}
 
 
-def test_bug_in_some_jobs_stays_failing_while_others_succeed(rig: ConsoleRig) -> None:
-    work(rig, BUG, 3)
+@pytest.mark.parametrize(("jobs", "when_quiet"), [(3, "failing"), (5, "recovered")])
+def test_bug_in_some_jobs_stays_failing_while_others_succeed(rig: ConsoleRig, jobs: int, when_quiet: str) -> None:
+    work(rig, BUG, jobs)
     for backoff_s in (8, 16):
         work(rig, OK, 3)
         wait(rig, backoff_s * SECOND)
@@ -115,7 +117,41 @@ def test_bug_in_some_jobs_stays_failing_while_others_succeed(rig: ConsoleRig) ->
     (group,) = groups(rig)
     assert (group.state, group.partial, group.can_recover) == ("failing", True, False)
     wait(rig, 5 * MINUTE)
-    assert states(rig) == {"job": "recovered"}
+    assert states(rig) == {"job": when_quiet}
+
+
+def test_another_tenants_success_is_no_evidence_of_a_fix(rig: ConsoleRig) -> None:
+    work(rig, FATAL, 6)
+    for tenant, state in (("zoe", "failing"), ("acme", "recovered")):
+        wait(rig, 2 * MINUTE)
+        work(rig, OK, 1, tenant=tenant)
+        assert states(rig) == {"job": state}
+
+
+@pytest.mark.slow
+def test_valid_event_is_no_evidence_that_invalid_ones_can_be_recovered(rig: ConsoleRig) -> None:
+    rig.destination("crm")
+    for outcome in (Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID), OK):
+        wait(rig, MINUTE)
+        rig.publish()
+        rig.work(outcome)
+    assert [(group.state, group.can_recover) for group in groups(rig)] == [("inactive", False)]
+
+
+@pytest.mark.slow_except("sqlite")
+@pytest.mark.parametrize(
+    ("jobs", "succeeding", "state"), [(2, "zoe", "failing"), (1, "zoe", "retrying"), (2, "acme", "retrying")]
+)
+def test_tenant_whose_jobs_are_all_told_to_wait_is_failing(
+    rig: ConsoleRig, jobs: int, succeeding: str, state: str
+) -> None:
+    told_to_wait = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=HOUR)
+    work(rig, told_to_wait, jobs)
+    work(rig, told_to_wait, 1, tenant="zoe")
+    for expected in ("retrying", state):
+        wait(rig, 2 * MINUTE)
+        work(rig, OK, 1, tenant=succeeding)
+        assert states(rig) == {"job": expected}
 
 
 def test_new_version_offers_recovery_until_the_job_fails_on_it(rig: ConsoleRig) -> None:

@@ -90,7 +90,8 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
     if first.cancel_command:
         session.out.note(f"the destination was removed; to close its dead letters, run: {first.cancel_command}")
     elif first.dead or first.can_recover:
-        condition = "the cause seems fixed; to recover" if first.can_recover else "after fixing the cause"
+        is_fixed = first.state is FailureState.RECOVERED
+        condition = "the cause seems fixed; to recover" if is_fixed else "after fixing the cause"
         session.out.note(f"{condition}, run: redrive recover {first.id}{tenant_option}")
 
 

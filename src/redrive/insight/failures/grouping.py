@@ -11,6 +11,7 @@ from redrive.domain.handlers import WEBHOOK, is_http_job
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.failures.records import FailureKind, FailureState, FailureTrend
+from redrive.insight.health.progress import STALLED_US
 from redrive.ledger.stats.failures import FailureCount
 
 MIN_DELIVERIES: Final = 5
@@ -21,6 +22,7 @@ _FEW_REPEATED: Final = 2
 _PERSISTENT_FEW_US: Final = 5 * MINUTE
 """The same time if at most ``_FEW_REPEATED`` deliveries keep failing while others succeed, which may be chance."""
 _MIN_DEAD_WITHOUT_SUCCESS: Final = 2
+_MAIN_TENANTS: Final = 5
 _MIN_HANDLERS: Final = 3
 _MIN_SHARE: Final = 0.25
 """A tenant gets its own group if it has this share of one cause's deliveries in each of ``_MIN_HANDLERS`` handlers."""
@@ -28,7 +30,8 @@ _REQUESTED_WAITS: Final = frozenset(
     {Category.HTTP_429, Category.RETRY_REQUESTED, Category.THROTTLED, Category.SHUTDOWN}
 )
 _REQUESTED_WAIT_US: Final = HOUR
-"""Time for which waiting at the request of a receiver or handler is normal."""
+"""Time for which one job, or a tenant's webhooks, may normally wait at the request of a receiver or handler."""
+_PAYLOAD_FAULTS: Final = frozenset({Category.PAYLOAD_INVALID, Category.UNDECODABLE})
 _QUIET_INTERVALS: Final = 20
 _QUIET_RANGE_US: Final = (MINUTE, 3 * HOUR)
 """A partial failure has ended after ``_QUIET_INTERVALS`` of its mean intervals without a failure, within this range."""
@@ -75,6 +78,13 @@ class Backlog:
         self.seq = max(count.newest_seq for count in counts)
 
 
+class TenantBacklog(NamedTuple):
+    """One tenant's part of a handler's group, and the time of its last known success with that handler, or 0."""
+
+    backlog: Backlog
+    succeeded_at: int
+
+
 class Group:
     """A group's deliveries, and the evidence about its state."""
 
@@ -90,6 +100,8 @@ class Group:
         self.partial = False
         self.only_other_work_succeeds = False
         """Whether the successes since the last failure are of other event types or handlers than most failures."""
+        self.main_tenants: list[TenantBacklog] = []
+        """The tenants with the most failed jobs, if successes were looked up."""
         self.state = FailureState.RETRYING
 
 
@@ -155,6 +167,13 @@ def count_by_tenant(counts: Iterable[FailureCount]) -> Counter[str]:
     return sizes
 
 
+def split_by_tenant(group: Group) -> dict[str, Backlog]:
+    """Return the backlogs of the tenants with the most deliveries. Omit those with one, unless there is no other."""
+    sizes = count_by_tenant(group.own.counts)
+    tenants = [tenant for tenant, size in sizes.most_common(_MAIN_TENANTS) if size > 1 or len(sizes) == 1]
+    return {tenant: Backlog([count for count in group.own.counts if count.tenant == tenant]) for tenant in tenants}
+
+
 def list_event_types(counts: Iterable[FailureCount]) -> list[str]:
     """Return the event types of failed webhooks, the most frequent first."""
     sizes = Counter[str]()
@@ -182,6 +201,10 @@ def assign_states(groups: Sequence[Group], now: int) -> None:
 
 def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
     backlog = group.own
+    if group.key.kind is not FailureKind.DESTINATION and any(
+        _has_stalled(*part, now) for part in [(backlog, group.succeeded_at or 0), *group.main_tenants]
+    ):
+        return FailureState.FAILING
     if group.key.category in _REQUESTED_WAITS:
         is_serious = now - backlog.first_at >= _REQUESTED_WAIT_US and not group.partial
     else:
@@ -202,16 +225,28 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
     return FailureState.FAILING if is_serious and now - backlog.last_at < DAY else FailureState.INACTIVE
 
 
+def _has_stalled(backlog: Backlog, succeeded_at: int, now: int) -> bool:
+    """Return whether several jobs wait after failures, whatever their cause, and none like them succeeds any more."""
+    since_at = max(min((count.first_at for count in backlog.counts if count.waiting), default=now), succeeded_at)
+    has_failures = backlog.failed > backlog.dead
+    return backlog.waiting > 1 and has_failures and succeeded_at <= backlog.last_at and now - since_at >= STALLED_US
+
+
 def _has_recovered(group: Group, now: int) -> bool:
     """Return whether the cause seems fixed. After a partial failure, a success alone does not show that."""
     backlog = group.own
+    if group.key.category in _PAYLOAD_FAULTS:
+        return False
+    unproven = [part for part, succeeded_at in group.main_tenants if succeeded_at <= part.last_at]
+    if any(2 * part.failed > backlog.failed for part in unproven):
+        return False
     if group.tested_at is not None and not (group.partial and group.only_other_work_succeeds):
         return True
     if (group.succeeded_at or 0) <= backlog.last_at or group.only_other_work_succeeds:
         return False
-    # The successes of other payloads say nothing about a job that was rejected, or that keeps its sequence waiting.
+    # Other payloads' successes say nothing about a job that was rejected, kept failing beside them or stops a sequence.
     is_isolated = backlog.failed < MIN_DELIVERIES
-    if is_isolated and group.key.category == Category.REJECTED:
+    if is_isolated and (group.key.category == Category.REJECTED or (group.partial and backlog.repeated)):
         return False
     if backlog.blocked and (is_isolated or group.partial or backlog.dead):
         return False

@@ -15,11 +15,13 @@ from redrive.domain.pools import is_django_queue
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import (
     Group,
+    TenantBacklog,
     assign_states,
     build_groups,
     count_by_tenant,
     is_most_of,
     list_event_types,
+    split_by_tenant,
     trend_of,
 )
 from redrive.insight.failures.records import (
@@ -37,7 +39,7 @@ from redrive.insight.health.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures
 from redrive.ledger.stats.backlog import unusable_destinations
-from redrive.ledger.stats.failures import FailureCount
+from redrive.ledger.stats.failures import FailureCount, Success
 from redrive.ledger.tx import Tx
 
 T = TypeVar("T")
@@ -166,7 +168,8 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
     if not groups:
         return
     last_success: dict[tuple[str, str], int] = defaultdict(int)
-    for success in read(partial(failures.recent_successes, tenant=tenant)):
+    recent = read(partial(failures.recent_successes, tenant=tenant))
+    for success in recent:
         is_webhook = success.handler == WEBHOOK
         subject = (
             (FailureKind.DESTINATION, success.destination) if is_webhook else (FailureKind.HANDLER, success.handler)
@@ -192,9 +195,27 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
                 group.only_other_work_succeeds = not is_most_of(group, handlers=fixed)
             group.succeeded_at = succeeded_at or None
             group.partial = succeeded_at >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
+        _add_main_tenants(tx, batch, recent)
 
     for batch in _batches(groups, _GROUP_BATCH):
         read(partial(look_up, batch=batch))
+
+
+def _add_main_tenants(tx: Tx, groups: Sequence[Group], recent: Sequence[Success]) -> None:
+    """Where a handler succeeds, find out whether it does so for the tenants whose jobs have failed."""
+    parts = [
+        (group, tenant, backlog)
+        for group in groups
+        if group.key.kind is FailureKind.HANDLER and (group.succeeded_at or 0) >= group.own.first_at
+        for tenant, backlog in split_by_tenant(group).items()
+    ]
+    if not parts:
+        return
+    successes = [*recent, *failures.tenant_successes(tx, [(tenant, backlog.seq) for _, tenant, backlog in parts])]
+    successes.sort(key=lambda success: success.at)
+    last_success = {(success.handler, success.tenant): success.at for success in successes}
+    for group, tenant, backlog in parts:
+        group.main_tenants.append(TenantBacklog(backlog, last_success.get((group.key.subject, tenant), 0)))
 
 
 def _has_telling_successes(group: Group) -> bool:

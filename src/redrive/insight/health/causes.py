@@ -17,6 +17,7 @@ from redrive.domain.units import MINUTE, SECOND
 from redrive.domain.watch import StallReason
 from redrive.insight.health import wording
 from redrive.insight.health.activity import FleetActivity
+from redrive.insight.health.progress import STALLED_US, Progress
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import ScopeWording, Wording
 from redrive.ledger.lifecycle import unreachable
@@ -44,6 +45,8 @@ _STALL_US: Final = 3 * SECOND
 _MAX_WAKEUP_CHECKS: Final = 200
 INCIDENT, WARNING, INFO = BlockerSeverity
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
+_DELIBERATE: Final = (BlockerCode.PAUSED, BlockerCode.DISABLED)
+_BUSY_UTILISATION: Final = 0.5
 
 
 class CauseScope(NamedTuple):
@@ -83,6 +86,7 @@ class CauseFinder:
         self.names = ScopeFormatter(tx, qualifies=not is_confined)
         self.wording = ScopeWording(tx, now, self.names)
         self.activity = FleetActivity(tx, now)
+        self._progress = Progress(tx, now, self.activity)
         self.limits: dict[Gate, GateView] = {}
         """The restricted scopes among those that were loaded."""
         self._unserved = cache(self._find_unserved)
@@ -134,7 +138,38 @@ class CauseFinder:
             causes += self._of_workers(group, is_stopped=any(map(self._stops_work, causes)))
             if group.is_due and all(cause.code in _LIMITS for cause in causes):
                 causes = self._of_delay(group, causes)
+            if group.is_due and group.at <= self._progress.since_at:
+                causes = self._judge_progress(group, causes)
             yield from ((group, cause) for cause in causes)
+
+    def _judge_progress(self, group: BacklogGroup, causes: list[Cause]) -> list[Cause]:
+        """Make overdue work an incident if it makes no progress, and neither an operator nor a customer chose that."""
+        if any(cause.severity is INCIDENT or cause.code in _DELIBERATE for cause in causes):
+            return causes
+        if automatic := list(filter(self._is_automatic, causes)):
+            is_tenants_receiver = group.handler == WEBHOOK and group.tenant != DEFAULT_TENANT
+            is_lasting = any(
+                cause.code not in _LIMITS and cause.since_at <= self._progress.since_at for cause in automatic
+            )
+            if is_tenants_receiver or (not is_lasting and self._progress.has_successes(group)):
+                return causes
+            return [cause._replace(severity=INCIDENT) if cause in automatic else cause for cause in causes]
+        if self._is_limited(group) or not self._progress.is_passed_over(group):
+            return causes
+        scope = CauseScope("tenant", group.tenant, group.tenant)
+        incident = Cause(BlockerCode.NOT_STARTING, INCIDENT, scope, group.at, partial(wording.passed_over, group))
+        return [incident, *(cause for cause in causes if cause.code is not BlockerCode.NOT_STARTING)]
+
+    def _is_automatic(self, cause: Cause) -> bool:
+        """Return whether redrive itself imposed a restriction, in response to failures."""
+        if cause.code is BlockerCode.RATE:
+            return self.limits[gate_of(cause.scope)].origin == gates.ADAPTIVE
+        return cause.code in (BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED)
+
+    def _is_limited(self, group: BacklogGroup) -> bool:
+        """Return whether a limit paces a group. Even a busy limit has a free token or place now and then."""
+        views = (self.limits[gate] for gate in group.scopes if gate in self.limits)
+        return any((view.utilisation or 0) >= _BUSY_UTILISATION for view in views)
 
     def _of_hold(self, group: BacklogGroup) -> Cause:
         if group.destination == WITHHELD:  # no operator chose this hold; one incident covers all tenants
@@ -159,7 +194,7 @@ class CauseFinder:
 
     def of_lost_wakeup(self, scope: CauseScope, subject: str, since_at: int) -> Cause:
         """Return the cause for work that no worker will reach before its wake-up is repaired."""
-        severity = INCIDENT if self._now - since_at >= OVERDUE_US else WARNING
+        severity = INCIDENT if self._now - since_at >= STALLED_US else WARNING
         return Cause(BlockerCode.UNREACHABLE, severity, scope, since_at, partial(wording.unreachable, subject))
 
     def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
@@ -291,13 +326,13 @@ class CauseFinder:
             return limits
         if hangs := self._hangs_ahead(group, limits):
             return [*limits, *(self._behind_hang(group, handler, WARNING if limits else INCIDENT) for handler in hangs)]
-        if waited_us < OVERDUE_US:
+        if waited_us < (OVERDUE_US if limits else STALLED_US):
             return limits
         if limits:
             return [cause._replace(severity=self._limit_severity(cause, group), since_at=group.at) for cause in limits]
         if group.condition == WaitCondition.DUE:
             idle_us = self._now - max(group.at, self.activity.moved_at(group.handler))
-            is_busy = idle_us < OVERDUE_US or self.activity.is_full(group)
+            is_busy = idle_us < STALLED_US or self.activity.is_full(group)
         else:  # the handler's other attempts do not show that isolated processes start, or that leases are recovered
             idle_us, is_busy = waited_us, group.condition == WaitCondition.SOLO
         describe = partial(wording.not_starting, group, is_busy=is_busy)

@@ -27,6 +27,7 @@ from redrive.insight.health.causes import (
     CauseScope,
     gate_of,
 )
+from redrive.insight.health.progress import STALLED_US
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.lifecycle import unreachable
@@ -297,7 +298,8 @@ class _Survey:
         for schedule in stuck:
             scope = CauseScope("schedule", schedule.name, schedule.tenant)
             describe = partial(wording.stuck_schedule, schedule)
-            self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, WARNING, scope, schedule.due_at, describe), NONE)
+            severity = INCIDENT if self._now - schedule.due_at >= STALLED_US else WARNING
+            self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, severity, scope, schedule.due_at, describe), NONE)
 
     def add_unsent_events(self) -> None:
         """Add the destinations that events named in vain. A removal or a customer's subscriptions are deliberate."""

@@ -128,6 +128,11 @@ def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
     return Wording(summary, "check the logs of the workers and the relay, or start a new worker", _worker_for(group))
 
 
+def passed_over(group: BacklogGroup) -> Wording:
+    summary = f"due deliveries of tenant {group.tenant} do not start, although workers are running"
+    return Wording(summary, "find out what they wait for, or add a worker", f"redrive why {group.delivery}")
+
+
 def unreachable(subject: str) -> Wording:
     remedy = "a worker of this release repairs that in about a minute; start one if none is running"
     return Wording(f"{subject} cannot continue, because a wake-up was lost", remedy, worker_command(()))

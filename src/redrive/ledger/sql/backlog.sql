@@ -183,6 +183,15 @@ FROM (SELECT key_id FROM {schema}.order_wakeup ORDER BY wakeup LIMIT $1::bigint)
 WHERE (SELECT (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id)
        FROM {schema}.order_turn t WHERE t.key_id = w.key_id) IS NULL
 
+-- name: backlog_longest_waits
+-- The longest queue wait of each tenant that has started an attempt. $1 first minute
+SELECT tenant, max(dwell_max) FROM {schema}.tenant_minute WHERE minute >= $1::bigint GROUP BY tenant
+
+-- name: backlog_attempt_counts
+-- $1 first minute
+SELECT handler, sum(succeeded + failed)::bigint FROM {schema}.handler_period WHERE minutes = 1 AND start_at >= $1::bigint
+GROUP BY handler
+
 -- name: backlog_last_finishes
 -- When workers last reported a finished attempt of each handler. Not every handler has a counter, so the others get the
 -- end of the minute. $1 first minute

@@ -79,6 +79,34 @@ ORDER BY tenant DESC, seq DESC LIMIT $1::bigint
 -- name: failures_newest_tenant (sqlite)
 SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?2 ORDER BY seq DESC LIMIT ?1
 
+-- name: failures_tenant_samples (postgres)
+-- Tenants' newest deliveries, and those on both sides of a seq. $1 JSON array of [tenant, seq] $2 cap per range
+SELECT DISTINCT n.seq
+FROM (SELECT j ->> 0, (j ->> 1)::bigint FROM jsonb_array_elements($1::text::jsonb) j OFFSET 0) AS t (name, failed)
+CROSS JOIN LATERAL (
+  (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) > (t.name, -1) AND (tenant, seq) < (t.name, t.failed)
+   ORDER BY tenant DESC, seq DESC LIMIT $2::bigint)
+  UNION ALL
+  (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) > (t.name, t.failed) AND (tenant, seq) <= (t.name, 9223372036854775807)
+   ORDER BY tenant, seq LIMIT $2::bigint)
+  UNION ALL
+  (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) > (t.name, t.failed) AND (tenant, seq) <= (t.name, 9223372036854775807)
+   ORDER BY tenant DESC, seq DESC LIMIT $2::bigint)
+) AS n
+
+-- name: failures_tenant_samples (sqlite)
+SELECT DISTINCT n.value FROM json_each(?1) t CROSS JOIN json_each((
+  SELECT json_group_array(seq) FROM (
+    SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant
+                   WHERE tenant = t.value ->> 0 AND seq < t.value ->> 1 ORDER BY seq DESC LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant
+                   WHERE tenant = t.value ->> 0 AND seq > t.value ->> 1 ORDER BY seq LIMIT ?2)
+    UNION ALL
+    SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant
+                   WHERE tenant = t.value ->> 0 AND seq > t.value ->> 1 ORDER BY seq DESC LIMIT ?2))
+)) AS n
+
 -- name: failures_replayed (postgres)
 -- The seqs that the newest replays sent last. $1 replays $2 deliveries of each
 SELECT i.seq FROM (SELECT redrive, reached FROM {schema}.redrive ORDER BY redrive DESC LIMIT $1::bigint) AS r

@@ -301,6 +301,16 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
     return stopped
 
 
+def longest_waits(tx: Tx, since: int) -> dict[str, int]:
+    """Return the longest queue wait of each tenant that has started an attempt in the minutes after ``since``."""
+    return dict(tx.rows(sql("backlog_longest_waits"), (since,)))
+
+
+def attempt_counts(tx: Tx, since: int) -> dict[str, int]:
+    """Return each handler's number of finished attempts in the minutes after ``since``."""
+    return dict(tx.rows(sql("backlog_attempt_counts"), (since,)))
+
+
 def last_finishes(tx: Tx, now: int) -> dict[str, int]:
     """Return when workers last reported a finished attempt of each handler."""
     return dict(tx.rows(sql("backlog_last_finishes"), (now - HOUR,)))

@@ -147,12 +147,21 @@ def recent_successes(tx: Tx, tenant: str | None, newest: int = _NEWEST) -> list[
     replayed = [seq for (seq,) in tx.rows(sql("failures_replayed"), (_REPLAYS, _REPLAYED))]
     rows = tx.rows(sql("failures_successes"), (json.dumps(_newest_seqs(tx, tenant, newest) + replayed),))
     successes = [success for success in map(Success._make, rows) if tenant in (None, success.tenant)]
-    if tenant is None:
-        successes += [
-            Success(handler, destination, None, at - _REPORT_DELAY_US)
-            for handler, destination, at in tx.rows(sql("failures_reported_successes"))
-        ]
-    return successes
+    return successes + reported_successes(tx) if tenant is None else successes
+
+
+def reported_successes(tx: Tx) -> list[Success]:
+    """Return the last success that workers have reported for each counted handler and destination."""
+    return [
+        Success(handler, destination, None, at - _REPORT_DELAY_US)
+        for handler, destination, at in tx.rows(sql("failures_reported_successes"))
+    ]
+
+
+def tenant_successes(tx: Tx, failed_seqs: Sequence[tuple[str, int]]) -> list[Success]:
+    """Return the successes among each (tenant, seq) pair's newest deliveries, and those enqueued around the seq."""
+    seqs = [seq for (seq,) in tx.rows(sql("failures_tenant_samples"), (json.dumps(failed_seqs), _TYPE_SAMPLE))]
+    return list(map(Success._make, tx.rows(sql("failures_successes"), (json.dumps(seqs),))))
 
 
 def destination_successes(tx: Tx, destinations: Iterable[str]) -> dict[str, tuple[int | None, int | None]]:
