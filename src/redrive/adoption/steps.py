@@ -14,6 +14,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt, reservations
 from redrive.ledger.lifecycle.reap import abandon
 from redrive.ledger.limits.destination_state import close_breaker
+from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.maintenance.swept_databases import forget_databases, read_databases
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
@@ -174,3 +175,4 @@ def forget_swept_databases(adoption: Adoption) -> None:
     """Forget where cleanup policies have swept, unless that is the ledger's own database."""
     elsewhere = [database for database in read_databases(adoption.ledger) if database.location is not None]
     forget_databases(adoption.ledger, elsewhere)
+    forget_outcomes(adoption.ledger, lambda policy: True)

@@ -45,6 +45,7 @@ from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
+from redrive.cleanup.runs.outcomes import OutcomeTracker
 from redrive.cleanup.selection.impact import Impact, short_period
 from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
@@ -60,7 +61,7 @@ from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.overdue_erasures import record_overdue
-from redrive.ledger.maintenance.refused_sweeps import record_check
+from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 
@@ -88,6 +89,7 @@ class Sweeps:
         self._ledger = ledger
         self._known = KnownPolicies(policies, targets, ledger)
         self._readiness = Readiness(targets, ledger)
+        self._outcomes = OutcomeTracker(targets, ledger, standing)
         self._queue = queue
         self._delivery_state = standing
         self._period = period
@@ -170,9 +172,10 @@ class Sweeps:
             forget_former_databases(self._known, forget)
             for archive in find_abandoned_archives(self._known):
                 _log.warning("%s; %s", archive.summary, archive.remedy)
-            self._readiness.review_refused(map(self.policy, names), min_age_us=0)
-            for name in set(forget) - set(self._policies):
-                record_check(self._ledger(), name, None)
+            self._outcomes.review(map(self.policy, names))
+            removed = set(forget) - set(self._policies)
+            forget_outcomes(self._ledger(), removed.__contains__)
+            for name in removed:
                 record_overdue(self._ledger(), name, ())
         return names
 
@@ -201,12 +204,16 @@ class Sweeps:
         if reason is not None:
             check_reason(reason)
         details = json.dumps({"policies": sorted(self._policies), "force": force})
-        return self._lifecycle(database).uninstall(
+        was_installed = self._lifecycle(database).uninstall(
             lambda: self._ledger().transact_sync(
                 lambda tx, now: append_audit(tx, now, actor, "retention.uninstalled", "cleanup", reason, None, details)
             ),
             force=force,
         )
+        names = {name for name, policy in self._policies.items() if database in (None, policy.database)}
+        with suppress(RedriveError):  # the role may have no ledger
+            forget_outcomes(self._ledger(), names.__contains__)
+        return was_installed
 
     @operation(Role.ADMIN, "uninstall cleanup policies")
     @translate_errors()
@@ -326,7 +333,8 @@ class Sweeps:
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
         sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
-        if actor is None:  # unattended, so the log is the only place to warn
+        self._outcomes.review([cleanup_policy])
+        if actor is None:  # unattended
             if warning := short_period(cleanup_policy):
                 _log.warning("%s: %s", sweep, warning)
             if sweep_view.awaits_confirmation:

@@ -24,6 +24,7 @@ from redrive.cleanup.reports.overdue import find_overdue
 from redrive.cleanup.runs.history import delete_oldest_sweep
 from redrive.cleanup.runs.late_jobs import LateJobs
 from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
+from redrive.cleanup.runs.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
 from redrive.errors import RedriveError
@@ -47,12 +48,16 @@ class SweepMaintenance:
         queue: JobQueue,
         ledger: Callable[[], Ledger],
         scheduled_policies: Callable[[], Mapping[str, str]],
+        outcomes: OutcomeTracker,
     ) -> None:
         """``scheduled_policies`` returns the policy of each sweep schedule, by the schedule's name."""
         self._scheduled_policies = scheduled_policies
         self._known, self._queue, self._ledger = known, queue, ledger
         self.late_jobs = LateJobs(known, queue, ledger)
         self._readiness = Readiness(known.targets, ledger)
+        self._outcomes = outcomes
+        self.progressed: set[str] = set()
+        """The policies whose partitions this process has worked on since the last run. It may be about to exit."""
         self._warned_at: dict[tuple[str, str], float] = {}
 
     def run(self, stop: threading.Event) -> bool:
@@ -61,7 +66,11 @@ class SweepMaintenance:
         Policies take turns, and an error in one is logged without stopping the others.
         """
         self._known.remember(filter(tables_for, self._known.configured.values()))
-        self._readiness.review_refused(self._known.configured.values())
+        for policy in self._known.configured.values():
+            if policy.name in self.progressed:
+                self.progressed.discard(policy.name)
+                self._outcomes.review([policy])
+        self._outcomes.review(self._known.configured.values(), REVIEW_INTERVAL_US)
         policies = (*self._known.configured.values(), *self._known.removed().values())
         installed = [policy for policy in policies if self._try_step(policy, self._is_needed)]
         expire = partial(self._expire, cache(partial(Eraser, self._known)), stop)
@@ -71,7 +80,9 @@ class SweepMaintenance:
             active_policies = [
                 policy for policy in active_policies if any(self._try_step(policy, step) for step in steps)
             ]
-            did_work = did_work or bool(active_policies)
+            if active_policies:  # a large archive can keep this loop busy for hours
+                did_work = True
+                self._outcomes.review(self._known.configured.values(), REVIEW_INTERVAL_US)
         for policy in () if stop.is_set() else installed:
             self._try_step(policy, self._report_overdue)
         for policy in self._known.configured.values():

@@ -15,6 +15,7 @@ from redrive.cleanup.policies.options import parse_policies
 from redrive.cleanup.policies.policy import RetentionPolicy, with_shared_sources
 from redrive.cleanup.runs.admission import HANDLER, SweepPartition
 from redrive.cleanup.runs.outbox_relay import JobQueue
+from redrive.cleanup.runs.outcomes import OutcomeTracker
 from redrive.cleanup.selection.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.sweeps import Sweeps
 from redrive.cleanup.upkeep import SweepMaintenance
@@ -22,6 +23,8 @@ from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
 from redrive.domain.policy import Policy
 from redrive.domain.signals import Retry
+from redrive.domain.units import SECOND
+from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
@@ -73,7 +76,9 @@ class CleanupPolicies(ReportsWrongTypes):
             self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        maintenance = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies)
+        self._outcomes = OutcomeTracker(self._targets, lambda: app.ledger, self._partition_state)
+        maintenance = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies, self._outcomes)
+        self._progressed = maintenance.progressed
         self.late_jobs = maintenance.late_jobs
         self.upkeep = maintenance.run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
@@ -85,7 +90,7 @@ class CleanupPolicies(ReportsWrongTypes):
             _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
         if parsed and not self._policies:
             self.serve_schedules()
-            register_built_in(self._app, HANDLER, SWEEP_RETRY_POLICY, self.sweeps.cleaner.clean)
+            register_built_in(self._app, HANDLER, SWEEP_RETRY_POLICY, self._clean)
         self._policies.update(parsed)
         self._policies.update(with_shared_sources(self._policies))
 
@@ -135,6 +140,13 @@ class CleanupPolicies(ReportsWrongTypes):
         ]
         return min(intervals, default=None)
 
+    def _clean(self, context: Context, job: Mapping[str, Any]) -> None:
+        """Process one partition. This is the ``cleanup`` handler."""
+        try:
+            self.sweeps.cleaner.clean(context, job)
+        finally:
+            self._progressed.add(job["policy"])
+
     def _start_sweep(self, context: Context, payload: Mapping[str, Any]) -> None:
         """Start the sweep for a schedule's due time. This is the ``sweep`` handler."""
         if not isinstance(payload, Mapping) or "policy" not in payload:
@@ -146,8 +158,11 @@ class CleanupPolicies(ReportsWrongTypes):
             raise defer_to_other_worker(
                 self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {payload['policy']}"
             )
-        due = payload.get("due")
-        view = self.sweeps.run(payload["policy"], None if due is None else datetime.fromisoformat(due))
+        policy, now = self._policies[payload["policy"]], self._app.ledger.estimate()
+        due = None if payload.get("due") is None else datetime.fromisoformat(payload["due"])
+        due_at = now if due is None else min(now, utc_us(due))
+        with self._outcomes.starting(policy, due_at // SECOND * SECOND):
+            view = self.sweeps.run(policy.name, due)
         forecast = self.sweeps.forecast(view.policy)
         if forecast.too_long:
             _log.warning("%s is expected to overrun its schedule; run: redrive sweep forecast %s", view.id, view.policy)

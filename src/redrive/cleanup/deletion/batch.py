@@ -33,6 +33,7 @@ LEFT_US: Final = 4 * HOUR
 """How long a worker without the right policy leaves a delivery to other workers."""
 POLICY_MISMATCH: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
 POLICY_WITHDRAWN: Final = "a restore withdrew the last worker's policy; restart it, and wait for the next attempt"
+TENANT_ERASED: Final = "the tenant was erased"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)

@@ -15,7 +15,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.archives.archive_report import ArchiveView
 from redrive.cleanup.catalog.periods import INVALID_CUTOFF, INVALID_PERIOD, describe_invalid_periods
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP
-from redrive.cleanup.deletion.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chain_digest
+from redrive.cleanup.deletion.batch import BLOCKED, FAILING, RESUMABLE, TENANT_ERASED, PartitionResult, chain_digest
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.rows import Rows, Scope
 from redrive.errors import NotFound
@@ -43,6 +43,9 @@ Standing = Callable[[str], str]
 _UNFINISHED: Final = (None, *RESUMABLE)
 """Results of partitions that may have left deletable rows. None means that the partition has not ended."""
 _HAS_INVALID_PERIOD: Final = sa.cast(PARTITION.c.bounds["cutoff_at"].as_string(), sa.BigInteger()) == INVALID_CUTOFF
+_IS_STOPPED: Final = sa.and_(
+    PARTITION.c.result == PartitionResult.CANCELLED, PARTITION.c.problem.is_distinct_from(TENANT_ERASED)
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,11 +89,13 @@ class SweepView(Record):
     """The sweep's archived rows and when they are finally erased. None if it has no archive and no pending jobs."""
     invalid_periods: int = 0
     """Tenants that were not swept, because their period is not a number or is under one hour."""
+    stopped: int = 0
+    """Partitions that ended early because of a restore, a cancellation or a missing confirmation."""
 
     @property
     def is_whole(self) -> bool:
         """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
-        has_rows_left = self.disabled or self.blocked or self.invalid_periods
+        has_rows_left = self.disabled or self.stopped or self.blocked or self.invalid_periods
         return self.ended_at is not None and self.cancelled_at is None and not has_rows_left
 
     @property
@@ -175,12 +180,13 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
     )
     sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
     sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
+    sums.append(sa.func.count().filter(_IS_STOPPED))
     disabled_count = sa.func.count().filter(partition_columns.result == PartitionResult.DISABLED)
     counts = sa.select(
         sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
     )
     last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
-    deleted, children, held, narrowed, blocked, invalid_periods = map(int, totals)
+    deleted, children, held, narrowed, blocked, invalid_periods, stopped = map(int, totals)
     ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
     duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
@@ -198,6 +204,7 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         disabled,
         blocked,
         invalid_periods=invalid_periods,
+        stopped=stopped,
     )
     if awaits_confirmation(row):
         return replace(
@@ -219,6 +226,9 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
         if first_failing := db.execute(failing_query.order_by(columns.number).limit(1)).first():
             return f"{first_failing.tenant}: {first_failing.problem}"
     problems = [_describe_blocked_rows(db, sweep)] if sweep.blocked else []
+    if sweep.stopped:
+        cause = db.scalar(sa.select(sa.func.max(PARTITION.c.problem)).where(PARTITION.c.sweep == sweep.id, _IS_STOPPED))
+        problems.append(f"{sweep.stopped:,} of {sweep.partitions:,} partitions did not finish: {cause or 'cancelled'}")
     if sweep.invalid_periods:
         tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == sweep.id, _HAS_INVALID_PERIOD)
         problems.append(describe_invalid_periods(sorted(db.scalars(tenants.distinct()))))
@@ -237,14 +247,19 @@ def last_complete(db: Connection, policy: str) -> int | None:
     return None if row is None else build_sweep_view(db, row).ended_at
 
 
-def latest_complete(db: Connection, policy: str) -> Any:
-    """Return the row of a policy's latest complete sweep, or None."""
+def latest_complete(db: Connection, policy: str, since_at: int = 0) -> Any:
+    """Return the row of a policy's latest complete sweep that was due at or after ``since_at``, or None."""
     columns = PARTITION.c
     has_rows_left = sa.or_(
-        columns.result.is_(None), columns.result == PartitionResult.DISABLED, BLOCKED > 0, _HAS_INVALID_PERIOD
+        columns.result.is_(None),
+        columns.result == PartitionResult.DISABLED,
+        BLOCKED > 0,
+        _HAS_INVALID_PERIOD,
+        _IS_STOPPED,
     )
     query = sa.select(SWEEP).where(
         SWEEP.c.policy == policy,
+        SWEEP.c.due_at >= since_at,
         SWEEP.c.admitted_at.is_not(None),
         SWEEP.c.cancelled_at.is_(None),
         ~sa.exists().where(columns.sweep == SWEEP.c.sweep, has_rows_left),

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.database.tables import PARTITION, SWEEP, admit_alone
-from redrive.cleanup.deletion.batch import RESUMABLE, PartitionResult, without_positions
+from redrive.cleanup.deletion.batch import RESUMABLE, TENANT_ERASED, PartitionResult, without_positions
 from redrive.cleanup.reports.report import latest_complete
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, error_summary
 from redrive.process.shared_objects import create_dicts
@@ -72,7 +72,7 @@ def close_tenant_partitions(target: SweptDatabase, tenants: Collection[str], now
         query = sa.select(PARTITION).where(columns.tenant.in_(tenants), is_unfinished | has_data)
         for partition in db.execute(query.order_by(columns.delivery).with_for_update()).all():
             bounds = {name: value for name, value in without_positions(partition.bounds).items() if name != "key"}
-            ending = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": "the tenant was erased"}
+            ending = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": TENANT_ERASED}
             if partition.result in (None, *RESUMABLE):
                 bounds["until_at"] = 0
             _update_partition(db, partition, bounds=bounds, cursor=None, **({} if partition.result else ending))

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
 
 from redrive.cleanup.checks.check import PolicyFinding, by_severity, check_policy
 from redrive.cleanup.legal_holds.hold_sources import RECORD_LINKS_HINT, has_undeclared_holds
@@ -12,15 +11,11 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabases, translate_errors
 from redrive.cleanup.setup.archive_check import check_archive
 from redrive.cleanup.setup.installation import extend_record
-from redrive.domain.units import MINUTE
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import features
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.refused_sweeps import list_refusals, record_check
+from redrive.ledger.maintenance.sweep_outcomes import record_check
 from redrive.process.dry_run import current_dry_run
-
-RECHECK_US: Final = MINUTE
-"""The interval at which workers check a refused policy again."""
 
 
 class Readiness:
@@ -44,16 +39,6 @@ class Readiness:
         if current_dry_run() is None:
             record_check(self._ledger(), policy.name, next((entry.what for entry in findings if entry.stops), None))
         return findings
-
-    def review_refused(self, policies: Iterable[RetentionPolicy], min_age_us: int = RECHECK_US) -> None:
-        """Check the refused ones among ``policies`` again, so that a refusal ends when its cause is fixed."""
-        now = self._ledger().estimate()
-        refusals = self._ledger().peek_sync(lambda tx: list_refusals(tx, now))
-        names = {refusal.policy for refusal in refusals if not min_age_us or refusal.checked_at <= now - min_age_us}
-        for policy in policies:
-            if policy.name in names:
-                with suppress(RedriveError), translate_errors():  # the refusal stands
-                    self.review(policy)
 
     def require(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps.
