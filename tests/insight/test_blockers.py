@@ -27,7 +27,7 @@ from redrive.insight.health.records import BlockerCode
 from redrive.insight.metrics import parse_metrics
 from redrive.ledger.limits import gates
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_overdue
-from redrive.ledger.maintenance.refused_sweeps import record_check
+from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
 
@@ -116,6 +116,12 @@ def keep_expired_archives(world):
     install_a_policy(world)
     overdue = OverdueErasure("notes", "records", "destination notes", 20, world.app.ledger.estimate())
     record_overdue(world.app.ledger, "notes", [("all", overdue)])
+
+
+@case("rows_remain", "incident", 0, None, None, clears=False)
+def refuse_a_scheduled_sweep(world):
+    install_a_policy(world)
+    update_outcome(world.app.ledger, "notes", lambda _, now: SweepOutcome("notes", now).with_problem("refused", now))
 
 
 @case("sweep_refused", "warning", 0, None, None, clears=False)

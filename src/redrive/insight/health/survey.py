@@ -30,9 +30,9 @@ from redrive.insight.health.causes import (
 from redrive.insight.health.progress import STALLED_US
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
+from redrive.insight.health.remaining_rows import find_remaining_rows
 from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
-from redrive.ledger.maintenance.refused_sweeps import list_refusals
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays, unsent
@@ -94,7 +94,7 @@ def survey_health(
             survey.add_unsent_events()
         if sources.has_unsent_jobs:
             survey.add_unsent_jobs()
-        survey.add_refused_sweeps()
+        survey.add_remaining_rows()
         survey.add_overdue_erasures()
         survey.add_unreachable_batches()
         survey.add_overloads()
@@ -318,11 +318,9 @@ class _Survey:
             cause = Cause(BlockerCode.UNSENT, INCIDENT, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
-    def add_refused_sweeps(self) -> None:
-        """Add the cleanup policies whose sweeps cannot start, and so leave no delivery to find."""
-        for refusal in list_refusals(self._tx, self._now) if self._tenant is None else ():
-            scope, describe = CauseScope("policy", refusal.policy), partial(wording.refused_sweep, refusal)
-            self.blockers.add(Cause(BlockerCode.SWEEP_REFUSED, WARNING, scope, refusal.since_at, describe), NONE)
+    def add_remaining_rows(self) -> None:
+        for cause in find_remaining_rows(self._tx, self._now) if self._tenant is None else ():
+            self.blockers.add(cause, NONE)
 
     def add_overdue_erasures(self) -> None:
         """Add the overdue archives and ``after_delete`` jobs, as a worker last counted them."""

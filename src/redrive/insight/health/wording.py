@@ -20,7 +20,6 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
-from redrive.ledger.maintenance.refused_sweeps import RefusedSweep
 from redrive.ledger.records import Count, PauseView, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
@@ -289,12 +288,6 @@ def stuck_schedule(schedule: StuckSchedule) -> Wording:
         "check that its destination exists and subscribes to the event type",
         f"redrive destination list{option}",
     )
-
-
-def refused_sweep(refusal: RefusedSweep) -> Wording:
-    summary = f"cleanup policy {refusal.policy} could not sweep when it was last tried: {refusal.problem}"
-    remedy = "after the fix, a running worker or the next sweep clears this warning; see how to fix it"
-    return Wording(summary, remedy, f"redrive sweep check {shlex.quote(refusal.policy)}")
 
 
 def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
