@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from redrive.access import lookup
@@ -61,7 +62,7 @@ from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.overdue_erasures import record_overdue
-from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
+from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes, register_policy
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 
@@ -172,6 +173,8 @@ class Sweeps:
             forget_former_databases(self._known, forget)
             for archive in find_abandoned_archives(self._known):
                 _log.warning("%s; %s", archive.summary, archive.remedy)
+            for name in names:  # limits and pauses can then name it before its first sweep
+                self._ledger().transact_sync(partial(register_policy, policy=name), "maintenance")
             self._outcomes.review(map(self.policy, names))
             removed = set(forget) - set(self._policies)
             forget_outcomes(self._ledger(), removed.__contains__)

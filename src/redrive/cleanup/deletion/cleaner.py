@@ -23,6 +23,7 @@ from redrive.cleanup.deletion.batch import (
     process_batch,
     record_problem,
 )
+from redrive.cleanup.deletion.batch_rate import BatchPacer
 from redrive.cleanup.deletion.batch_size import FixedCost
 from redrive.cleanup.deletion.health import find_health_problem
 from redrive.cleanup.deletion.rejections import Bisection, describe_rejection, find_rejection
@@ -186,6 +187,7 @@ class Cleaner:
 
         # After the database rejects a batch, the bisection shrinks the next ones to find the offending row.
         bisection, rate_allowance = Bisection(), Allowance(self._ledger(), policy, count_pending_rows)
+        pacer = BatchPacer(self._ledger(), context)
         while True:
             if not context.holds_lease():
                 _log.warning(
@@ -211,6 +213,7 @@ class Cleaner:
                     raise Undone
                 is_full_pass, selected, deleted = True, 0, 0
             time.sleep(PAUSE_RATIO * (time.monotonic() - started_s))
+            pacer.wait(can_yield=batch.deleted > 0)  # without progress, a new attempt would repeat the same batches
 
     def narrow_cutoff(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.

@@ -137,6 +137,10 @@ def is_known_name(tx: Tx, gate: Gate) -> bool:
         return True
     if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
         return True
+    if gate.kind is GateKind.DESTINATION:
+        from redrive.ledger.maintenance.sweep_outcomes import is_registered_policy
+
+        return is_registered_policy(tx, gate.name)
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
 
 

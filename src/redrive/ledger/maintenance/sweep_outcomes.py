@@ -87,5 +87,10 @@ def register_policy(tx: Tx, now: int, policy: str) -> None:
     tx.run(sql("maintenance_set"), (_POLICY_PREFIX + policy, now))
 
 
+def is_registered_policy(tx: Tx, name: str) -> bool:
+    """Return whether a cleanup policy of this name has been installed."""
+    return bool(tx.rows(sql("maintenance_ran"), (_POLICY_PREFIX + name,)))
+
+
 def _job(outcome: SweepOutcome) -> str:
     return _PREFIX + json.dumps(outcome[:-1], ensure_ascii=False)

@@ -9,3 +9,7 @@ RETURNING ran_at
 -- name: row_rate_spend
 -- $1 bucket $2 the time at which it is full again
 UPDATE {schema}.maintenance SET ran_at = $2::bigint WHERE job = $1::text
+
+-- name: batch_rate_spend
+-- Charge a batch to a locked limit. $1 gate $2 the time at which its bucket is full again, in nanoseconds
+UPDATE {schema}.gate SET tat_ns = $2::bigint WHERE gate = $1::bigint

@@ -1,0 +1,63 @@
+"""Charge a partition's batches to the rate limits of its delivery. The claim has paid only for the first batch."""
+
+from __future__ import annotations
+
+import time
+from datetime import timedelta
+from typing import Final
+
+from redrive.cleanup.deletion.row_rate import MIN_WAIT_US
+from redrive.domain.gates import Gate, GateKind, refilled_at, spend_tokens
+from redrive.domain.signals import Snooze
+from redrive.domain.units import SECOND
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits.gates import find_many, load_row, lock_rows
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.worker.context import Context
+
+TURN_US: Final = 2 * SECOND
+"""The total time that an attempt waits for tokens before it gives its slot, and the tokens, to other work."""
+
+
+class BatchPacer:
+    """Takes one token from each of an attempt's rate limits for each further batch."""
+
+    def __init__(self, ledger: Ledger, context: Context) -> None:
+        self._ledger, self._context = ledger, context
+        self._waited_us = 0
+
+    def wait(self, *, can_yield: bool) -> None:
+        """Wait until the next batch may run, or raise :class:`Snooze` if that would exceed the attempt's turn.
+
+        Unless it ``can_yield``, the attempt waits for at most one turn, and later batches make up for the rest.
+        """
+        ledger, context = self._ledger, self._context
+        scopes = (
+            Gate(GateKind.ALL),
+            Gate(GateKind.HANDLER, context.handler),
+            Gate(GateKind.DESTINATION, context.destination),
+            Gate(GateKind.TENANT, context.tenant),
+        )
+        now = ledger.estimate()
+        limited = [view.gate for view in ledger.peek_sync(lambda tx: find_many(tx, now, scopes)) if view.limit.rate]
+        if not limited:
+            return
+
+        def reserve(tx: Tx, now: int) -> tuple[bool, int]:
+            lock_rows(tx, scopes)
+            wait_us, updates = 0, []
+            for row in (load_row(tx, gate) for gate in limited):
+                if row is not None and row.interval_ns and row.burst:
+                    wait_us = max(wait_us, refilled_at(row.tat_ns, row.interval_ns, row.burst, 1) - now)
+                    updates.append((row.number, spend_tokens(row.tat_ns, row.interval_ns, now, 1)))
+            if can_yield and self._waited_us + wait_us > TURN_US:
+                return False, wait_us
+            tx.many(sql("batch_rate_spend"), updates)
+            return True, wait_us
+
+        is_reserved, wait_us = ledger.transact_sync(reserve, "maintenance")
+        if not is_reserved:
+            raise Snooze(timedelta(microseconds=MIN_WAIT_US))  # the next claim waits for the token
+        self._waited_us += wait_us
+        time.sleep(min(wait_us, TURN_US) / SECOND)
