@@ -180,6 +180,7 @@ def _period_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     if (periods := rows.policy.periods) and (tenants := find_invalid_periods(catalog.db, rows.graph)):
         hint = (
             f'set {periods.table}.{periods.keep} to a number in the unit "{periods.unit}", or to NULL for the default; '
+            "if 0 means forever, add forever = 0 to tenants; "
             "to convert text such as 720h, use a generated column"
         )
         yield False, describe_invalid_periods(tenants), hint

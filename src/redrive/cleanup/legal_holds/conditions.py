@@ -294,7 +294,7 @@ class Conditions:
             return default
         tenants = self._graph.table(periods.table).alias()
         name, period = tenants.c[periods.column], tenants.c[periods.keep]
-        cutoff = sa.case((period.is_(None), default), else_=period_cutoff(period, periods.unit, AS_OF))
+        cutoff = sa.case((period.is_(None), default), else_=period_cutoff(period, periods.unit, AS_OF, periods.forever))
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
         matches = (columns_equal(name, tenant), normalized_id_sql(name) == normalized_id_sql(tenant))

@@ -267,7 +267,12 @@ def _read_tenants(raw: Any, option: str) -> Tenants:
     if ("keep" in raw) != ("unit" in raw):
         hint = 'for example, keep = "retention_days", unit = "d"'
         raise InvalidInput("tenants.keep and tenants.unit must be given together", param=option, hint=hint)
+    if "forever" in raw and "keep" not in raw:
+        raise InvalidInput(
+            "tenants.forever requires tenants.keep", param=option, hint="name the period's column in keep"
+        )
     readers: dict[str, Reader] = dict.fromkeys(("table", "column", "keep"), _read_identifier)
+    readers["forever"] = lambda value, name: str(integer_in(-1, 0)(value, name))
     return Tenants(**_read_options(raw, readers | {"unit": one_of(PERIOD_UNITS)}, option))
 
 

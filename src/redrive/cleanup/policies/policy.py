@@ -135,6 +135,8 @@ class Tenants:
     keep: str | None = None
     """The column with the tenant's own retention period, counted in ``unit``."""
     unit: str = "d"
+    forever: str | None = None
+    """The integer in ``keep``, as text, which means that the tenant's rows never expire."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -402,7 +404,7 @@ _UNVERSIONED: Final = frozenset(
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
-    | {"not_owned_by", "delete_unexpired", "set_null", "timezone"}
+    | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 
