@@ -10,7 +10,7 @@ from redrive.cli.command import command
 from redrive.cli.commands.sweep_output import print_findings, print_impact, print_rehearsal
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.errors import Conflict
+from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
 
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
@@ -114,18 +114,30 @@ def install(
         ),
     ] = False,
 ) -> int | None:
-    """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent."""
+    """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent.
+
+    Then prints the errors and warnings of sweep check, which do not change the exit status.
+    """
     sweeps = session.app(handlers=True).sweeps
     if sql:
         return _print_sql(session, sweeps.install_sql(database=database, forget=forget or ()))
     if current_dry_run() is not None and (script := sweeps.install_sql(database=database, forget=forget or ())):
         describe_change("create or upgrade redrive's tables and triggers; --sql prints the statements", sql=script)
     policy_names = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
+    problems = []
+    for name in policy_names:
+        try:
+            problems += [finding for finding in sweeps.check(name) if not finding.is_note]
+        except RedriveError as exc:
+            session.out.warn(f"{name} is installed, but could not be checked: {exc.message}")
     if not session.out.is_table:
-        session.out.document({"policies": list(policy_names)})
+        session.out.document({"policies": list(policy_names), "findings": [entry.as_dict() for entry in problems]})
     elif policy_names:
         session.out.line(f"installed for {plural(len(policy_names), 'policy')}: {', '.join(policy_names)}")
-        session.out.note(f"to preview a sweep, run: redrive sweep plan {policy_names[0]}")
+        if problems:
+            print_findings(session.out, problems, with_notes=False)
+        if not any(problem.stops for problem in problems):
+            session.out.note(f"to preview a sweep, run: redrive sweep plan {policy_names[0]}")
     else:
         session.out.line(NO_POLICY)
     return 0

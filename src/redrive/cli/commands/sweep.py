@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.command import Reason, UnusedYes, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import (
     Sweep,
     Tenant,
@@ -174,7 +174,7 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
     )
 
 
-def confirm(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
+def confirm(session: CliSession, sweep: Sweep, reason: Reason, yes: UnusedYes = False) -> int | None:
     """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log."""
     check_reason(reason)
     _refuse_other_tenants(session, sweep.partition(":")[0])
