@@ -20,6 +20,8 @@ _REASONS: Final = {
     "held_archive": "a legal hold keeps these archived records; erase the tenant again after it is released",
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
+    "other_tenant_archive": "this policy has another tenant column, so its archive may contain the tenant's rows under "
+    "other names, such as its projects' IDs; erase each with redrive sweep erase --tenant NAME",
     "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
 }
 
@@ -79,4 +81,5 @@ def _remainders(report: ArchiveErasureReport, partition_count: int) -> Iterator[
         yield remainder("held_archive", sweep.held, sweep.sweep)
         yield remainder("referenced_archive", sweep.referenced, sweep.sweep)
     yield from (remainder("shared_archive", None, policy) for policy in report.shared_policies)
+    yield from (remainder("other_tenant_archive", None, policy) for policy in report.other_tenant_policies)
     yield remainder("sweep_receipts", partition_count)

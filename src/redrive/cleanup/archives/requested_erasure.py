@@ -6,7 +6,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 from uuid import UUID
@@ -24,6 +24,8 @@ from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.reuse_check import find_withheld
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.identifiers import uuid_notations
+from redrive.cleanup.database.tables import PARTITION, SWEEP
+from redrive.cleanup.policies.policy import Via
 from redrive.cleanup.policies.scope import ALL_ROWS
 from redrive.cleanup.selection.target import SweptDatabase, translate_errors
 from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
@@ -66,6 +68,8 @@ class ArchiveErasureReport(Record):
     """Policies without tenants that have archived records. Those records were not searched."""
     problems: tuple[str, ...]
     """Errors that prevented a database or archive from being read or erased. Fix them, and repeat the erasure."""
+    other_tenant_policies: tuple[str, ...] = ()
+    """Policies with archived records and another tenant column, such as a project. Erase their tenants separately."""
 
 
 class ArchiveErasure:
@@ -82,6 +86,7 @@ class ArchiveErasure:
         self.has_more = False
         """Whether :meth:`run` stopped at its time limit."""
         self._shared_policies: set[str] = set()
+        self._other_tenant_policies: set[str] = set()
         self._unsearched_tables: set[str] = set()
         self._records: dict[str, set[RecordKey]] | None = None
         """The selected records by batch ID, or None for all."""
@@ -153,9 +158,24 @@ class ArchiveErasure:
         if self._is_customer or self._tenant != ALL_ROWS:
             shared = sa.select(ARCHIVE.c.policy).where(ARCHIVE.c.tenant == ALL_ROWS, ARCHIVE.c.records > 0).distinct()
             self._shared_policies.update(name for name in db.scalars(shared) if not self._known.policy(name).tenant)
+            self._other_tenant_policies |= self._find_other_tenant_policies(db)
         query = sa.select(ARCHIVE).where(ARCHIVE.c.tenant.in_(self.notations), ARCHIVE.c.records > 0)
         batches = db.execute(query.order_by(ARCHIVE.c.number))
         return [batch for batch in batches if batch.tenant != ALL_ROWS or batch.policy not in self._shared_policies]
+
+    def _find_other_tenant_policies(self, db: Connection) -> set[str]:
+        """Return the policies with archived records, if the tenant was never swept by their tenant column."""
+        archiving = set(db.scalars(sa.select(ARCHIVE.c.policy).where(ARCHIVE.c.records > 0).distinct()))
+        columns = {}
+        for name in archiving.union(self._known.configured):
+            with suppress(NotFound):  # another application's policy
+                if tenant := self._known.policy(name).tenant:
+                    columns[name] = tenant.column if isinstance(tenant, Via) else tenant
+        if len(set(columns.values())) < 2:
+            return set()
+        has_tenant = SWEEP.c.sweep == PARTITION.c.sweep, PARTITION.c.tenant.in_(self.notations)
+        own_columns = set(map(columns.get, db.scalars(sa.select(SWEEP.c.policy).where(*has_tenant).distinct())))
+        return {name for name, column in columns.items() if name in archiving and column not in own_columns}
 
     def _process(self, target: SweptDatabase, eraser: Eraser, policy_name: str, batch_id: str, *, preview: bool) -> int:
         """Erase or count one batch's selected records, and return the number erased."""
@@ -192,6 +212,7 @@ class ArchiveErasure:
             withheld_jobs=totals["withheld_jobs"],
             unsearched_tables=tuple(sorted(self._unsearched_tables)),
             shared_policies=tuple(sorted(self._shared_policies)),
+            other_tenant_policies=tuple(sorted(self._other_tenant_policies)),
             problems=(
                 *dict.fromkeys(self.problems),
                 *(f"{archive.summary} ({archive.remedy})" for archive in self.abandoned),

@@ -90,5 +90,10 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         )
     if report.shared_policies:
         output.warn(f"not searched, because their rows belong to the tenant all: {', '.join(report.shared_policies)}")
+    if report.other_tenant_policies:
+        output.warn(
+            f"these policies have another tenant column: {', '.join(report.other_tenant_policies)}; "
+            "repeat the command for each of their tenants, such as a project, that belongs to this one"
+        )
     for problem in report.problems:
         output.warn(problem)
