@@ -26,7 +26,8 @@ from redrive.cleanup.database.archive_tables import tables_for
 from redrive.cleanup.database.tables import check_installed
 from redrive.cleanup.deletion.cleaner import Cleaner
 from redrive.cleanup.deletion.removal import first_statement
-from redrive.cleanup.deletion.withdrawn_versions import describe_withdrawal, reinstate_version, withdraw_version
+from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal, reinstate_version, withdraw_version
+from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports import ledger_retention, listing, report
 from redrive.cleanup.reports.forecast import Forecast, forecast
@@ -43,6 +44,7 @@ from redrive.cleanup.restores.restore import Restore, RestoreReport, stop_partit
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.runs import confirmation
 from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
+from redrive.cleanup.runs.assessment import assess_sweep, find_exposed_tenants
 from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
@@ -326,16 +328,17 @@ class Sweeps:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
 
         ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
-        ``max_share`` is returned with ``awaits_confirmation`` set. Raises :class:`ConfigError` if :meth:`check` fails.
+        ``max_share`` is returned with ``awaits_confirmation`` set. If it has ``unconfirmed_tenants``, only they wait.
+        Raises :class:`ConfigError` if :meth:`check` fails.
         """
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
         self._readiness.require(cleanup_policy)
         self._known.remember(filter(tables_for, [cleanup_policy]))
-        sweep, stop_reason = sweep_id(policy, due_at), self._confirmation_reason(cleanup_policy, due_at)
+        sweep, assessment = sweep_id(policy, due_at), assess_sweep(target, self._ledger(), cleanup_policy, due_at)
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
-        sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
+        sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, *assessment))
         self._outcomes.review([cleanup_policy])
         if actor is None:  # unattended
             if warning := short_period(cleanup_policy):
@@ -343,11 +346,6 @@ class Sweeps:
             if sweep_view.awaits_confirmation:
                 _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
         return sweep_view
-
-    def _confirmation_reason(self, policy: RetentionPolicy, due_at: int) -> str | None:
-        """Return why a sweep needs confirmation: a restore withdrew its policy's version, or it exceeds max_share."""
-        excess = None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
-        return self._ledger().read_sync(lambda tx: describe_withdrawal(tx, policy)) or excess
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
     @translate_errors()
@@ -360,13 +358,19 @@ class Sweeps:
         policy, target = self._policy_and_target(sweep)
         self._readiness.require(policy)
         with target.read_transaction() as db:
-            due_at = confirmation.load_unconfirmed_sweep(db, policy, sweep).due_at
+            row = confirmation.load_unconfirmed_sweep(db, policy, sweep)
+        if not target.rows(policy).graph.can_continue_sweep(row.subject):
+            hint = f"start a new sweep: redrive sweep run {policy.name}"
+            raise Conflict(f"the policy or its holds have changed since {sweep} was counted", param="sweep", hint=hint)
+        due_at = row.due_at
+        tenants = None if awaits_confirmation(row) else SweepOmissions.from_subject(row.subject).tenants
         counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}
         # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
         self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
-        self._ledger().transact_sync(lambda tx, now: reinstate_version(tx, now, policy, actor, reason))
+        self._ledger().transact_sync(lambda tx, now: reinstate_version(tx, now, policy, actor, reason, tenants))
         with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
             confirmation.confirm_sweep(db, policy, sweep)
+        reopen_sweep(target, sweep, only_unconfirmed=True)
         return self.show(admit_sweep(target, policy, due_at, self._now, self._queue))
 
     @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
@@ -393,16 +397,15 @@ class Sweeps:
         if awaits_confirmation(row):
             hint = f"run: redrive sweep confirm {sweep} --reason TEXT"
             raise Conflict(f"{sweep} awaits confirmation: {row.cancelled_why}", param="sweep", hint=hint)
-        if (
-            row.cancelled_at is not None
-            and not row.queued
-            and (stop_reason := self._confirmation_reason(policy, row.due_at))
-        ):
-            with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
-                confirmation.request_again(db, sweep, stop_reason)
-            self._audit("sweep.resumed", sweep, reason, actor)
-            return self.show(sweep)
-        if self._ledger().read_sync(lambda tx: describe_withdrawal(tx, policy)):
+        if row.cancelled_at is not None and not row.queued:
+            assessment = assess_sweep(target, self._ledger(), policy, row.due_at)
+            if stop_reason := assessment.stop_reason or assessment.omissions.reason:
+                with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+                    confirmation.request_again(db, sweep, stop_reason)
+                self._audit("sweep.resumed", sweep, reason, actor)
+                return self.show(sweep)
+        withdrawal = self._ledger().read_sync(lambda tx: find_withdrawal(tx, policy.name, policy.version))
+        if withdrawal and (withdrawal.tenants is None or find_exposed_tenants(target, policy, row.due_at, withdrawal)):
             message = f"this process has a version of the policy {policy.name} that a restore has withdrawn"
             hint = f"restart it with the corrected policy, or start a new sweep: redrive sweep run {policy.name}"
             raise Conflict(message, param="sweep", hint=hint)
@@ -511,8 +514,9 @@ class Sweeps:
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
         self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options.audit_details()))
         if version := restore.earlier_version:
+            affected = tenants if policy.has_rules_of(version) else None
             self._ledger().transact_sync(
-                lambda tx, now: withdraw_version(tx, now, policy.name, version, sweep, actor, reason)
+                lambda tx, now: withdraw_version(tx, now, policy.name, version, sweep, actor, reason, affected)
             )
         stopped_count = stop_partitions(target, sweep, tenants, restore.deleting_policies(), self._now())
         report = restore.run(target)

@@ -187,3 +187,17 @@ def test_metrics_scrape_succeeds_when_the_database_to_clean_up_is_unreachable(sh
     page = read(ok("metrics").out)
     assert list(page.metrics["redrive_sweep_metrics_up"].samples.values()) == [0]
     assert not page.metrics["redrive_sweep_overdue_rows"].samples
+
+
+@pytest.mark.slow
+def test_install_prints_the_problems_of_the_check(shop: Shop) -> None:
+    shop.settings(POLICY.replace("created_at", "made_at"))
+    assert "made_at" in ok("sweep", "install").out
+    assert [finding["stops"] for finding in ok("sweep", "install", "-o", "json").json["findings"]] == [True]
+
+
+@pytest.mark.slow
+def test_confirm_accepts_yes(shop: Shop) -> None:
+    shop.settings(LIMITED)
+    run("sweep", "run", "notes", "--at", AT)
+    assert not ok("sweep", "confirm", SWEEP, "--reason", "backlog", "--yes", "-o", "json").json["awaits_confirmation"]

@@ -26,6 +26,7 @@ from redrive.cleanup.database.zones import (
     local_clock_copies,
     reads_local_time,
 )
+from redrive.cleanup.policies.omissions import OMITS
 from redrive.cleanup.policies.policy import (
     REFLECTED,
     Child,
@@ -44,6 +45,8 @@ _KEEPS_CHILDREN: Final = f"{REFLECTED}keeps unexpired children"
 
 Earlier releases take it for a hold source that they lack, and leave the sweep to another worker.
 """
+OWN_TENANTS: Final = f"{REFLECTED}matches children by their own tenants"
+"""A term in the description of a sweep that may delete rows which 0.8.0 counted as held."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +259,8 @@ class Graph:
     hold_timezones: HoldTimezones = field(default_factory=dict)
     zone_independent_sql: frozenset[str] = frozenset()
     """The conditions and ``age`` expressions that PostgreSQL's catalog shows to read no time without a zone."""
+    has_own_child_tenants: bool = False
+    """Whether a child's holds are matched by another kind of tenant, such as a project within an organisation."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
@@ -512,6 +517,8 @@ class Graph:
         terms = [policy.subject, *sorted(self._hold_terms - mentioned_terms)]
         if any(node.retentions or node.keeps_other_tenants for node in self.nodes):
             terms.append(_KEEPS_CHILDREN)
+        if self.has_own_child_tenants:
+            terms.append(OWN_TENANTS)
         return "; ".join(terms)
 
     def can_continue_sweep(self, subject: str) -> bool:
@@ -519,8 +526,10 @@ class Graph:
 
         The policy must select the same rows for the same action, and still respect all of the original hold sources.
         """
-        discovered_holds = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
-        return self.policy.may_do(subject) and discovered_holds <= {*self._hold_terms, _KEEPS_CHILDREN}
+        discovered_holds = {term for term in subject.partition(OMITS)[0].split("; ") if term.startswith(REFLECTED)}
+        if self.has_own_child_tenants and OWN_TENANTS not in discovered_holds:
+            return False
+        return self.policy.may_do(subject) and discovered_holds <= {*self._hold_terms, _KEEPS_CHILDREN, OWN_TENANTS}
 
     @cached_property
     def _hold_terms(self) -> set[str]:

@@ -23,7 +23,7 @@ from redrive.cleanup.catalog.graph import (
     TenantPath,
     time_options,
 )
-from redrive.cleanup.catalog.links import declared_path, set_null_link, tenant_path
+from redrive.cleanup.catalog.links import declared_path, is_other_kind_of_tenant, set_null_link, tenant_path
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
@@ -137,6 +137,7 @@ class _Builder:
         self._altered_tables: list[str] = []
         """Tables whose references the database resets or updates."""
         self._node_count = 0
+        self._has_own_child_tenants = False
         self._resolved: dict[tuple[object, ...], Protection] = {}
         """The results of :meth:`_resolve_hold`, which policies with the same options share."""
         self._hold_timezones: dict[Holds | RowHold, set[str | None]] = {}
@@ -186,6 +187,7 @@ class _Builder:
         graph = replace(
             graph,
             altered_tables=tuple(self._altered_tables),
+            has_own_child_tenants=self._has_own_child_tenants,
             server_zones=catalog.server_zones,
             hold_timezones={
                 holds: tuple(sorted(zones, key=str)) for holds, zones in self._hold_timezones.items() if any(zones)
@@ -444,17 +446,27 @@ class _Builder:
         if keeps_other_tenants and isinstance(protection.holds, Holds) and tenant is None:
             child_tenant = self._declared_tenant(declaration)
             if child_tenant and not child_tenant.links and self._tenant:
-                return replace(protection, same_tenant=child_tenant.column)
+                return self._child_protection(node, protection, child_tenant.column)
         if tenant == self._tenant_of(node):
             return replace(protection, tenant=None)
         # The hold uses a different tenant column, on the row itself. Only a child table may have one.
         if tenant and not tenant.links and self._tenant:
             if node.path:
-                return replace(protection, tenant=None, same_tenant=tenant.column)
+                return self._child_protection(node, protection, tenant.column)
             tenant_names = f"{self._policy.tenant} and {declaration.policy.tenant}"
             message = f"policies of {node.table} match holds by {tenant_names}: only one can be its tenant"
             raise ConfigError(message, param="tenant", hint="use the same tenant in all of them")
         return protection
+
+    def _child_protection(self, node: Node, protection: Protection, column: str) -> Protection:
+        """Require a child's tenant ``column`` to contain the batch's tenant, unless the two cannot be compared.
+
+        In that case holds are matched by the child's own tenant, and a new hold waits for the batches of all tenants.
+        """
+        if self._tenant and is_other_kind_of_tenant(self._catalog, node.path, column, self._tenant):
+            self._has_own_child_tenants = True
+            return protection
+        return replace(protection, tenant=None, same_tenant=column)
 
     def _inherited_protection(
         self, node: Node, steps: tuple[OwnerStep, ...], declaration: HoldDeclaration

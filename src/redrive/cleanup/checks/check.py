@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import ColumnElement, Connection, and_
+from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
@@ -24,6 +25,7 @@ from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import polymorphic_problems
 from redrive.cleanup.checks.time_zones import zone_problems
+from redrive.cleanup.database import times
 from redrive.cleanup.database.columns import (
     expression,
     julian_day,
@@ -113,7 +115,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     for check in (
         _longer_period_problems,
         _column_problems,
-        _age_problems,
+        partial(_age_problems, all_rows=rows if read_only else None),  # otherwise a scan would block SQLite's writers
         _release_problems,
         hidden_health,
         _lock_timeout_problems,
@@ -288,7 +290,7 @@ def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Probl
         yield False, f"some holds never end: their {name} cannot be read", "store times in ISO 8601 format"
 
 
-def _age_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _age_problems(db: Connection, policy: RetentionPolicy, all_rows: Rows | None) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
     rows = table_clause(policy.table, dict.fromkeys(read_column_types(db, policy.table), NullType()))
     key = rows.c[policy.key_columns[-1]]
@@ -299,14 +301,9 @@ def _age_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     )
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # SQLite columns accept any value
-        value_type = sa.func.typeof(newest.c.age)
-        is_readable = (
-            value_type.in_(("integer", "real"))
-            if unit
-            else and_(value_type == "text", julian_day(newest.c.age).is_not(None))
-        )
+        is_readable = times.is_readable(newest.c.age, unit)
         count, readable_count = db.execute(sa.select(sa.func.count(), sa.func.count().filter(is_readable))).one()
-        if readable_count < count:
+        if readable_count < count or (all_rows is not None and all_rows.count_unreadable(db)):
             hint = (
                 "remove unit, which applies only to numbers"
                 if unit
@@ -315,9 +312,10 @@ def _age_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             yield (
                 not readable_count,
                 f"{'some' if readable_count else 'all'} rows never expire: their {name} cannot be read",
-                hint,
+                "convert their times to the format of the other rows" if readable_count else hint,
             )
-            return
+            if readable_count < count:
+                return
     if unit:
         latest_age = db.scalar(sa.select(sa.func.max(newest.c.age)))
         if latest_age is not None and not 365 * DAY < latest_age * UNITS[unit] < 200 * 365 * DAY:

@@ -158,6 +158,13 @@ def is_unset(column: ColumnElement[Any]) -> ColumnElement[bool]:
     return or_(column.is_(None), is_before(column, None, EARLIEST) if is_time else is_false(column))
 
 
+def is_readable(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
+    """Test whether a SQLite value is a time in the policy's format."""
+    if unit is not None:
+        return func.typeof(column).in_(("integer", "real"))
+    return and_(func.typeof(column) == "text", julian_day(column).is_not(None))
+
+
 def is_flag(name: str, kind: TypeEngine[Any]) -> bool:
     """Return whether a column stores a flag rather than a time. If its type allows both, its name decides."""
     if isinstance(kind, sa.Boolean | sa.DateTime | sa.Date | sa.String):

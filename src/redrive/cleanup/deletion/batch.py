@@ -20,6 +20,7 @@ from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
 from redrive.cleanup.deletion.rejections import RejectedRows
 from redrive.cleanup.deletion.removal import RemovedRows, remove
+from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.selection.rows import Rows
@@ -33,9 +34,12 @@ LEFT_US: Final = 4 * HOUR
 """How long a worker without the right policy leaves a delivery to other workers."""
 POLICY_MISMATCH: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
 POLICY_WITHDRAWN: Final = "a restore withdrew the last worker's policy; restart it, and wait for the next attempt"
+UNCONFIRMED: Final = "not swept without confirmation"
 TENANT_ERASED: Final = "the tenant was erased"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
+HELD_WITHOUT_HOLD: Final = sa.func.coalesce(PARTITION.c.bounds["held_without_hold"].as_integer(), 0)
+"""The held rows of a finished partition that no open hold protects."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
 """Whether a partition's problem makes its attempts fail until an operator fixes it, as a renamed column does."""
 _LOCK_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
@@ -124,10 +128,8 @@ def process_batch(
         return BatchResult(0, PartitionResult(partition.result))
     versions = {"policy_version": policy.version, "hold_version": _lock_holds(db, rows, partition)}
     sweep = db.execute(_SELECT_SWEEP_AND_TIME[dialect_of(db)], {"mine": partition.sweep}).one()
-    if sweep.cancelled_at is not None:
-        return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
-    if not policy.enabled:
-        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
+    if (stopped := _end_if_stopped(db, policy, sweep, partition, now, versions)) is not None:
+        return stopped
     if is_withdrawn or not rows.graph.can_continue_sweep(sweep.subject):
         return _postpone_partition(db, partition, now, POLICY_WITHDRAWN if is_withdrawn else POLICY_MISMATCH, versions)
     if not rows.graph.unique:
@@ -163,6 +165,9 @@ def process_batch(
             result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
             changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
+            if remaining.held and (unprotected := rows.count_held_without_hold(db, scope)):
+                bounds["held_without_hold"] = unprotected
+                changes["problem"] = changes["problem"] or f"{unprotected:,} held without an open hold"
             rejections = RejectedRows()
         else:
             rejections, rejection_message = _plan_next_pass(rejections, policy, remaining, deleted)
@@ -300,6 +305,19 @@ def _lock_partition(db: Connection, delivery: str, fence: int) -> Any:
     if partition.fence > fence:
         raise LeaseLost(f"a later attempt of {delivery} has begun", hint="nothing was deleted")
     return partition
+
+
+def _end_if_stopped(
+    db: Connection, policy: RetentionPolicy, sweep: Any, partition: Any, now: int, versions: dict[str, Any]
+) -> BatchResult | None:
+    """End a partition whose sweep is cancelled, whose tenant is unconfirmed or whose policy is disabled."""
+    if sweep.cancelled_at is not None:
+        return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
+    if partition.tenant in SweepOmissions.from_subject(sweep.subject).tenants:
+        return _end_partition(db, partition, now, PartitionResult.CANCELLED, {**versions, "problem": UNCONFIRMED})
+    if not policy.enabled:
+        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
+    return None
 
 
 def _end_partition(

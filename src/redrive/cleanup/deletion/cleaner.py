@@ -29,7 +29,7 @@ from redrive.cleanup.deletion.health import find_health_problem
 from redrive.cleanup.deletion.rejections import Bisection, describe_rejection, find_rejection
 from redrive.cleanup.deletion.removal import NotDone
 from redrive.cleanup.deletion.row_rate import Allowance, batch_limit
-from redrive.cleanup.deletion.withdrawn_versions import describe_withdrawal
+from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal
 from redrive.cleanup.policies.policy import Health, RetentionPolicy
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
@@ -291,7 +291,8 @@ class Cleaner:
         if policy.name not in self._warned_policies:  # another process may have started the sweep
             self._warned_policies.add(policy.name)
             log_zone_warnings(rows.graph)
-        is_withdrawn = self._ledger().peek_sync(lambda tx: describe_withdrawal(tx, policy)) is not None
+        withdrawal = self._ledger().peek_sync(lambda tx: find_withdrawal(tx, policy.name, policy.version))
+        is_withdrawn = withdrawal is not None and withdrawal.tenants is None
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):
             usual_size = self._batch_size(policy)
             size = min(usual_size, max_size)

@@ -90,12 +90,40 @@ class Conditions:
         query = sa.select().select_from(*descendants).where(*joins).correlate(root)
         return WalkOrigin([root, *descendants][-1], query, node.owners)
 
-    def _add_node_tests(self, node: Node) -> None:
-        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
+    @cached_property
+    def held_without_hold(self) -> Test | None:
+        """The test that a row counts as held although no open hold protects it, or None if that cannot happen.
+
+        A related row of another tenant, or a released hold's foreign key, keeps such a row. Use it only for counting.
+        """
+        nodes = self._graph.affected_nodes
+        holders: list[Node | Owner] = [*nodes, *(owner for node in nodes for owner in node.owners)]
+        compares_tenants = any(protection.same_tenant for holder in holders for protection in holder.protections)
+        if not (compares_tenants or any(reference.is_hold for node in nodes for reference in node.references)):
+            return None
+
+        def has_open_hold(holder: Node | Owner, protection: Protection, row: FromClause) -> Test:
+            if column := protection.same_tenant:
+                protection = replace(protection, tenant=protection.tenant or TenantPath((), column), same_tenant=None)
+            return or_(*self._held(holder, protection, row))
+
+        tests = []
+        for node in nodes:
+            row = self._row_of(node)
+            tests += [self._any_descendant(node, row, has_open_hold(node, source, row)) for source in node.protections]
+        if origins := [self._origin(node) for node in nodes if node.owners]:
+            tests.append(any_held_owner(self._graph, origins, has_open_hold))
+        return and_(~or_(*tests), or_(*self.held))
+
+    def _row_of(self, node: Node) -> FromClause:
         table = self._graph.table(node.table) if node.path else self.table
         # The same table, or its namesake in another schema, would hide the swept table from subqueries.
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
-        row = table.alias() if hides_root else table
+        return table.alias() if hides_root else table
+
+    def _add_node_tests(self, node: Node) -> None:
+        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
+        row = self._row_of(node)
         for protection in node.protections:
             tests = self._held(node, protection, row)
             if node.path:

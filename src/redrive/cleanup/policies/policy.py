@@ -294,6 +294,10 @@ class RetentionPolicy:
         """A 12-character digest of the options that select rows. Recorded on receipts."""
         return _compute_version(self)
 
+    def has_rules_of(self, version: str) -> bool:
+        """Return whether ``version`` is this policy's, apart from ``enabled``."""
+        return version in (self.version, replace(self, enabled=not self.enabled).version)
+
     @property
     def subject(self) -> str:
         """A description of the policy's table, legal holds and action, stored with a sweep to detect policy changes.

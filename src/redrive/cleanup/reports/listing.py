@@ -36,7 +36,7 @@ def build_status(db: sa.Connection, row: Any, delivery_state: Standing) -> Sweep
     sweep_view = build_sweep_view(db, row)
     if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
         sweep_view = replace(sweep_view, archive=archive_report.summary(db, row.sweep))
-    if sweep_view.ended_at is not None or row.cancelled_at is not None:
+    if sweep_view.ended_at is not None or row.cancelled_at is not None or sweep_view.awaits_confirmation:
         return sweep_view
     problem = describe_failed_partition(db, sweep_view.id, delivery_state)
     return replace(sweep_view, problem=problem or sweep_view.problem)

@@ -15,7 +15,16 @@ from sqlalchemy import Connection
 from redrive.cleanup.archives.archive_report import ArchiveView
 from redrive.cleanup.catalog.periods import INVALID_CUTOFF, INVALID_PERIOD, describe_invalid_periods
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP
-from redrive.cleanup.deletion.batch import BLOCKED, FAILING, RESUMABLE, TENANT_ERASED, PartitionResult, chain_digest
+from redrive.cleanup.deletion.batch import (
+    BLOCKED,
+    FAILING,
+    HELD_WITHOUT_HOLD,
+    RESUMABLE,
+    TENANT_ERASED,
+    PartitionResult,
+    chain_digest,
+)
+from redrive.cleanup.policies.omissions import OMITS, SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.rows import Rows, Scope
 from redrive.errors import NotFound
@@ -82,7 +91,7 @@ class SweepView(Record):
     blocked: int = 0
     """Expired rows that were kept because another row refers to them, or because a child has not expired."""
     awaits_confirmation: bool = False
-    """Whether the sweep deletes nothing until it is confirmed, usually because it exceeds ``max_share``."""
+    """Whether the sweep, or only its ``unconfirmed_tenants``, waits for confirmation, usually for ``max_share``."""
     problem: str | None = None
     """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
     archive: ArchiveView | None = None
@@ -91,12 +100,19 @@ class SweepView(Record):
     """Tenants that were not swept, because their period is not a number or is under one hour."""
     stopped: int = 0
     """Partitions that ended early because of a restore, a cancellation or a missing confirmation."""
+    unconfirmed_tenants: tuple[str, ...] = ()
+    """Tenants that are not swept without confirmation, while the others proceed."""
+    unreadable: int = 0
+    """Number of rows that never expire because their age cannot be read."""
+    held_without_hold: int = 0
+    """Number of held rows that only another tenant's row, or a released hold's foreign key, keeps."""
 
     @property
     def is_whole(self) -> bool:
         """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
-        has_rows_left = self.disabled or self.stopped or self.blocked or self.invalid_periods
-        return self.ended_at is not None and self.cancelled_at is None and not has_rows_left
+        skipped = self.disabled or self.stopped or self.invalid_periods or self.unconfirmed_tenants
+        kept = self.blocked or self.unreadable or self.held_without_hold
+        return self.ended_at is not None and self.cancelled_at is None and not (skipped or kept)
 
     @property
     def open(self) -> int:
@@ -164,6 +180,13 @@ def awaits_confirmation(row: Any) -> bool:
     return row.cancelled_at is not None and row.cancelled_by is None
 
 
+def tenants_await_confirmation(db: Connection, row: Any) -> bool:
+    """Return whether a sweep has left out tenants that can still be confirmed. A later sweep supersedes it."""
+    if row.cancelled_at is not None or not SweepOmissions.from_subject(row.subject).tenants:
+        return False
+    return not db.scalar(sa.select(sa.exists().where(SWEEP.c.policy == row.policy, SWEEP.c.due_at > row.due_at)))
+
+
 def build_sweep_view(db: Connection, row: Any) -> SweepView:
     """Summarise a sweep's current state from its database row and the totals of its partitions.
 
@@ -177,6 +200,7 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         partition_columns.held,
         partition_columns.narrowed,
         BLOCKED,
+        HELD_WITHOUT_HOLD,
     )
     sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
     sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
@@ -186,13 +210,14 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
     )
     last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
-    deleted, children, held, narrowed, blocked, invalid_periods, stopped = map(int, totals)
+    deleted, children, held, narrowed, blocked, held_without_hold, invalid_periods, stopped = map(int, totals)
     ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
     duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
     start = (row.sweep, row.policy, row.policy_version, row.due_at, row.cutoff_at, row.began_at, row.admitted_at)
     cancellation = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
     row_counts = (deleted, children, held, narrowed)
+    omissions = SweepOmissions.from_subject(row.subject)
     summary = SweepView(
         *start,
         ended_at,
@@ -205,11 +230,16 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         blocked,
         invalid_periods=invalid_periods,
         stopped=stopped,
+        unconfirmed_tenants=omissions.tenants,
+        unreadable=omissions.unreadable,
+        held_without_hold=held_without_hold,
     )
     if awaits_confirmation(row):
         return replace(
             summary, cancelled_at=None, cancelled_why=None, awaits_confirmation=True, problem=row.cancelled_why
         )
+    if tenants_await_confirmation(db, row):
+        return replace(summary, awaits_confirmation=True, problem=f"{omissions.reason}; other tenants do not wait")
     return replace(summary, problem=_describe_problem(db, summary))
 
 
@@ -229,6 +259,13 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
     if sweep.stopped:
         cause = db.scalar(sa.select(sa.func.max(PARTITION.c.problem)).where(PARTITION.c.sweep == sweep.id, _IS_STOPPED))
         problems.append(f"{sweep.stopped:,} of {sweep.partitions:,} partitions did not finish: {cause or 'cancelled'}")
+    if sweep.unreadable:
+        problems.append(f"rows whose age cannot be read: {sweep.unreadable:,}; convert them to the other rows' format")
+    if sweep.held_without_hold:
+        problems.append(
+            f"expired rows held without an open hold: {sweep.held_without_hold:,}; correct the related rows that "
+            "belong to another tenant, or delete the released holds whose foreign key refers to them"
+        )
     if sweep.invalid_periods:
         tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == sweep.id, _HAS_INVALID_PERIOD)
         problems.append(describe_invalid_periods(sorted(db.scalars(tenants.distinct()))))
@@ -254,12 +291,14 @@ def latest_complete(db: Connection, policy: str, since_at: int = 0) -> Any:
         columns.result.is_(None),
         columns.result == PartitionResult.DISABLED,
         BLOCKED > 0,
+        HELD_WITHOUT_HOLD > 0,
         _HAS_INVALID_PERIOD,
         _IS_STOPPED,
     )
     query = sa.select(SWEEP).where(
         SWEEP.c.policy == policy,
         SWEEP.c.due_at >= since_at,
+        ~SWEEP.c.subject.contains(OMITS),
         SWEEP.c.admitted_at.is_not(None),
         SWEEP.c.cancelled_at.is_(None),
         ~sa.exists().where(columns.sweep == SWEEP.c.sweep, has_rows_left),

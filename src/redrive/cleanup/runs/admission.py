@@ -19,6 +19,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
+from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.runs.confirmation import supersede_earlier
@@ -99,11 +100,12 @@ def admit_sweep(
     now: Callable[[], int],
     queue: Queue,
     stop: str | None = None,
+    omissions: SweepOmissions | None = None,
 ) -> str:
     """Start a sweep by splitting its expired rows into partitions and enqueuing a job for each. Return the sweep's ID.
 
     Continues where an interrupted call stopped. Blocks, and uses constant memory. If ``stop`` gives a reason, a new
-    sweep is only recorded, and waits for confirmation.
+    sweep is only recorded, and waits for confirmation. A new sweep is stored with its ``omissions``.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
     log_zone_warnings(rows.graph)
@@ -112,7 +114,7 @@ def admit_sweep(
         lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
     ) as db:
         admit_alone(db, sweep)
-        _record_sweep(db, rows, sweep, policy, due_at, now(), stop)
+        _record_sweep(db, rows, sweep, policy, due_at, now(), stop, omissions or SweepOmissions())
     while True:
         with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
             admit_alone(db, sweep)
@@ -135,7 +137,14 @@ def admit_sweep(
 
 
 def _record_sweep(
-    db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int, stop: str | None
+    db: Connection,
+    rows: Rows,
+    sweep: str,
+    policy: RetentionPolicy,
+    due_at: int,
+    now: int,
+    stop: str | None,
+    omissions: SweepOmissions,
 ) -> None:
     """Record a new sweep with its table, holds, action and cutoff time, so that it cannot cover more rows later.
 
@@ -156,7 +165,7 @@ def _record_sweep(
         "sweep": sweep,
         "policy": policy.name,
         "policy_version": policy.version,
-        "subject": rows.graph.subject,
+        "subject": omissions.to_subject(rows.graph.subject),
         "due_at": due_at,
         "admitted_cutoff_at": cutoff_at,
         "cutoff_at": cutoff_at,

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.database.guard import admit_alone, stop_batches
 from redrive.cleanup.database.tables import PARTITION, SWEEP
-from redrive.cleanup.deletion.batch import PartitionResult
+from redrive.cleanup.deletion.batch import UNCONFIRMED, PartitionResult
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.report import build_sweep_view, load_sweep
 from redrive.cleanup.runs.admission import CHUNK_SIZE, SweepPartition
@@ -25,7 +25,7 @@ def cancel_sweep(target: SweptDatabase, sweep: str, reason: str, actor: str, now
         row = load_sweep(db, sweep)
         if row.cancelled_by is not None:
             raise Conflict(f"{sweep} is already cancelled", param="sweep")
-        if build_sweep_view(db, row).ended_at is not None:
+        if (view := build_sweep_view(db, row)).ended_at is not None and not view.awaits_confirmation:
             raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
         cancellation = {
             "cancelled_at": now(),
@@ -47,17 +47,20 @@ def check_resumable(db: sa.Connection, policy: RetentionPolicy, sweep: Any) -> N
         raise Conflict(f"the policy has changed since {sweep.sweep} began", param="sweep", hint=hint)
 
 
-def reopen_sweep(target: SweptDatabase, sweep: str) -> None:
+def reopen_sweep(target: SweptDatabase, sweep: str, *, only_unconfirmed: bool = False) -> None:
     """Reset a sweep's cancelled and disabled partitions, and mark the sweep for readmission."""
     last_number: int | None = 0
     while last_number is not None:  # one transaction per page, because each blocks other writers on SQLite
         with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
             admit_alone(db, sweep)
             stop_batches(db, sweep)
-            last_number = _reopen_partitions(db, load_sweep(db, sweep), last_number)
+            row = load_sweep(db, sweep)
+            if only_unconfirmed and row.cancelled_at is not None:  # cancelled since the confirmation
+                return
+            last_number = _reopen_partitions(db, row, last_number, only_unconfirmed)
 
 
-def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int) -> int | None:
+def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int, only_unconfirmed: bool) -> int | None:
     """Reset the next page of cancelled or disabled partitions to run as new jobs, and return the last one's number.
 
     If none follow ``last_number``, mark the sweep for readmission and return None.
@@ -73,6 +76,7 @@ def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int) -> int |
     is_stopped = (
         partition_columns.sweep == sweep.sweep,
         partition_columns.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED)),
+        partition_columns.problem == UNCONFIRMED if only_unconfirmed else sa.true(),
     )
     page_query = (
         sa.select(*columns)

@@ -8,8 +8,9 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.database.tables import SWEEP, stop_batches
+from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.reports.report import awaits_confirmation, load_sweep
+from redrive.cleanup.reports.report import awaits_confirmation, load_sweep, tenants_await_confirmation
 from redrive.errors import Conflict
 
 SUPERSEDED_BY: Final = "redrive"
@@ -19,7 +20,7 @@ SUPERSEDED_BY: Final = "redrive"
 def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
     """Return a sweep's row. Raises :class:`Conflict` unless it can be confirmed."""
     row = load_sweep(db, sweep)
-    if not awaits_confirmation(row):
+    if not (awaits_confirmation(row) or tenants_await_confirmation(db, row)):
         raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=f"see: redrive show {sweep}")
     if row.policy_version != policy.version:
         hint = f"start a new sweep: redrive sweep run {policy.name}"
@@ -30,10 +31,11 @@ def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) 
 def confirm_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
-    load_unconfirmed_sweep(db, policy, sweep)
+    subject = load_unconfirmed_sweep(db, policy, sweep).subject
+    subject = SweepOmissions.from_subject(subject)._replace(tenants=(), reason=None).to_subject(subject)
     # Awaiting confirmation is stored as a cancellation without an actor.
     cleared_columns = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
-    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared_columns))
+    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(subject=subject, **cleared_columns))
 
 
 def supersede_earlier(db: Connection, policy: str, sweep: str, due_at: int, now: int) -> None:

@@ -66,6 +66,9 @@ def _expired_sweeps(db: Connection, policy: RetentionPolicy) -> sa.Select[Any]:
     )
     if (complete := latest_complete(db, policy.name)) is not None:
         query = query.where(SWEEP.c.sweep != complete.sweep)
+    # A new sweep is compared with the last one that started, to decide whether it needs confirmation.
+    if (started_due_at := db.scalar(latest_due_at.where(SWEEP.c.admitted_at.is_not(None)))) is not None:
+        query = query.where(SWEEP.c.due_at != started_due_at)
     if _has_archived(db, policy):
         has_records = sa.exists().where(ARCHIVE.c.sweep == SWEEP.c.sweep, ARCHIVE.c.records > 0)
         query = query.where(~has_records, ~sa.exists().where(OUTBOX.c.sweep == SWEEP.c.sweep))

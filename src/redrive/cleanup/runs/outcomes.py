@@ -105,8 +105,11 @@ class OutcomeTracker:
 def _summarize(sweep: SweepView) -> str:
     """Describe an incomplete sweep by its counts. Its ``problem`` names tenants, which the ledger must not keep."""
     counts = {
+        "unconfirmed tenants": len(sweep.unconfirmed_tenants),
         "unfinished partitions": sweep.open + sweep.disabled + sweep.stopped,
         "blocked rows": sweep.blocked,
+        "unreadable rows": sweep.unreadable,
+        "rows held without an open hold": sweep.held_without_hold,
         "tenants with an invalid period": sweep.invalid_periods,
     }
     state = "is incomplete" if sweep.cancelled_at is None else "was cancelled"

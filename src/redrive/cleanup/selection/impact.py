@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import Any, Final
+from itertools import islice
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.catalog.periods import find_invalid_periods
+from redrive.cleanup.catalog.periods import find_invalid_periods, name_tenants
+from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.legal_holds.conditions import Test
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE
 from redrive.cleanup.selection.rows import Rows
-from redrive.cleanup.selection.survey import HoldCount, count_sweep_rows, scopes
+from redrive.cleanup.selection.survey import HoldCount, SweepSurvey, count_sweep_rows, scopes
 from redrive.cleanup.selection.tenant_counts import count_each, count_matching, run_each
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
@@ -29,6 +32,8 @@ TENANT_MINIMUM: Final = 100
 """The smallest backlog for which a tenant's share is checked."""
 BACKLOG_AGE: Final = 7 * DAY
 """Rows that expired longer ago than this are a backlog."""
+MAX_WAITING_TENANTS: Final = 500
+"""If more tenants need confirmation, the whole sweep does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,27 +80,30 @@ class Impact(Record):
     """How long deleted rows stay in the archive before they are finally erased. None if they are erased at once."""
     invalid_period_tenants: tuple[str, ...] = ()
     """Tenants whose rows never expire, because their period is not a number or is under one hour."""
+    over_limit_tenants: tuple[str, ...] = ()
+    """The tenants that would wait for confirmation alone. Empty if the whole sweep would wait, or nothing would."""
+
+
+class _TenantLoss(NamedTuple):
+    tenant: str
+    affected: int
+    total: int
+    has_own_period: bool
 
 
 def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
     """Count the effect of a sweep. Reads every affected table in full."""
     policy, totals = rows.policy, count_sweep_rows(db, rows, cutoff_at)
     action = "delete" if policy.deletes else "anonymise" if policy.anonymise else "soft-delete"
-    tables = tuple(
-        TableImpact(table.table, table.affected, table.total, table.affected / max(table.total, 1))
-        for table in totals.tables
-    )
     max_share = policy.max_share or 1.0
-    excess = _describe_excess(tables, totals.counts.blocked_by, max_share) or _describe_emptied_tenant(
-        db, rows, cutoff_at, max_share
-    )
+    excess, waiting_tenants = _find_excess(db, rows, cutoff_at, totals, max_share)
     return Impact(
         policy=policy.name,
         action=action,
         keep_us=policy.keep_us,
         cutoff_at=cutoff_at,
         tenant_periods=policy.periods is not None,
-        tables=tables,
+        tables=_table_impacts(totals),
         holds=_with_coverage(db, rows, totals.holds),
         held=totals.counts.held,
         blocked_by=dict(totals.counts.blocked_by),
@@ -103,7 +111,55 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         over_limit=f"the sweep would {action} {excess}, but max_share is {max_share * 100:g}%" if excess else None,
         warning=short_period(policy),
         invalid_period_tenants=find_invalid_periods(db, rows.graph),
+        over_limit_tenants=waiting_tenants,
     )
+
+
+def _table_impact(table: str, affected: int, total: int) -> TableImpact:
+    return TableImpact(table, affected, total, affected / max(total, 1))
+
+
+def _table_impacts(totals: SweepSurvey) -> tuple[TableImpact, ...]:
+    return tuple(_table_impact(table.table, table.affected, table.total) for table in totals.tables)
+
+
+def _find_excess(
+    db: Connection, rows: Rows, cutoff_at: int, totals: SweepSurvey, limit: float
+) -> tuple[str | None, tuple[str, ...]]:
+    """Describe the rows that exceed the share ``limit``, and return the tenants that can wait for them alone."""
+    excess = _describe_excess(_table_impacts(totals), totals.counts.blocked_by, limit)
+    if limit >= 1 or rows.graph.tenant is None or (excess and rows.policy.periods is None):
+        return excess, ()
+    large_losses = (
+        loss
+        for loss in _backlog_losses(db, rows, cutoff_at)
+        if loss.affected / loss.total > (limit if excess and loss.has_own_period else max(limit, TENANT_SHARE))
+    )
+    if not (losses := list(islice(large_losses, MAX_WAITING_TENANTS + 1))):
+        return excess, ()
+    tenants = tuple(loss.tenant for loss in losses)
+    affected, total = sum(loss.affected for loss in losses), sum(loss.total for loss in losses)
+    description = f"{_table_impact(rows.graph.root.table, affected, total)} for {name_tenants(tenants)}"
+    if _affects_whole_policy(db, rows, len(losses), limit):
+        return excess or description, ()
+    if excess:  # only a tenant's own period can explain a table's excess
+        explained = {loss.tenant: loss.total for loss in losses if loss.has_own_period}
+        others = count_sweep_rows(db, rows, cutoff_at, other_than=explained)
+        root, *children = _table_impacts(others)
+        root = _table_impact(root.table, root.affected, root.total - sum(explained.values()))
+        if _describe_excess([root, *children], others.counts.blocked_by, limit):
+            return excess, ()
+    return description, tenants
+
+
+def _affects_whole_policy(db: Connection, rows: Rows, tenant_count: int, limit: float) -> bool:
+    """Return whether the policy has changed since its last sweep, or too many of its tenants would lose their rows."""
+    started = SWEEP.c.policy == rows.policy.name, SWEEP.c.admitted_at.is_not(None)
+    version = db.scalar(sa.select(SWEEP.c.policy_version).where(*started).order_by(SWEEP.c.began_at.desc()).limit(1))
+    if tenant_count > MAX_WAITING_TENANTS or not (version is None or rows.policy.has_rules_of(version)):
+        return True
+    required_count = 2 if tenant_count == 1 else math.ceil(tenant_count / limit)
+    return len(db.execute(*rows.tenants(None, 0, required_count)).all()) < required_count
 
 
 def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
@@ -118,24 +174,21 @@ def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int
     return None
 
 
-def _describe_emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) -> str | None:
-    """Describe the first tenant that would lose nearly all of its rows at once.
+def _backlog_losses(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[_TenantLoss]:
+    """Yield the rows that each tenant with a backlog would lose.
 
     A dormant tenant loses its last rows in the first sweep after they expire. So only a tenant with a backlog counts,
     which is the result of a new policy, a shortened period or wrong timestamps.
     """
-    if limit >= 1 or rows.graph.tenant is None:
-        return None
     count_query = sa.select(sa.func.count()).select_from(rows.conditions.table)
     count_query = count_query.where(rows.conditions.owned_by(rows.conditions.tenant))
     for overdue, counts in count_each(db, rows, scopes(db, rows, cutoff_at - BACKLOG_AGE)):
         if counts.free < TENANT_MINIMUM:
             continue
-        affected = rows.count(db, Scope(overdue.tenant, cutoff_at)).free
+        scope = Scope(overdue.tenant, cutoff_at)
         total = db.execute(count_query, rows.parameters(overdue)).scalar_one()
-        if (share := affected / total) > max(limit, TENANT_SHARE):
-            return f"{TableImpact(rows.graph.root.table, affected, total, share)} for tenant {overdue.tenant}"
-    return None
+        has_own_period = rows.policy.periods is not None and db.scalar(*rows.tenant_cutoff(scope)) != cutoff_at
+        yield _TenantLoss(str(scope.tenant), rows.count(db, scope).free, total, has_own_period)
 
 
 def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:

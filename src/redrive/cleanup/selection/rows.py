@@ -296,6 +296,21 @@ class Rows:
         """Count the expired rows by outcome."""
         return self.as_counts(db.execute(*self.outcomes(scope)))
 
+    def count_held_without_hold(self, db: Connection, scope: Scope) -> int:
+        """Count the expired rows that count as held, although no open hold protects them."""
+        if (test := self.conditions.held_without_hold) is None:
+            return 0
+        query = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope), test.is_(sa.true()))
+        return db.execute(query, self.parameters(scope)).scalar_one()
+
+    def count_unreadable(self, db: Connection) -> int:
+        """Count the policy's rows whose age is set but unreadable. Only SQLite can have any, and scans the table."""
+        if self.graph.is_postgres:
+            return 0
+        tests = ~times.is_readable(self._age, self.policy.unit), times.is_not_true(times.is_unset(self._age))
+        query = sa.select(sa.func.count()).select_from(self._table)
+        return db.execute(query.where(*tests, condition(self._where), *self._unchanged_tests())).scalar_one()
+
     def as_counts(self, outcomes: Iterable[Sequence[int]]) -> ExpiredRowCounts:
         """Convert the rows of :meth:`outcomes` to counts of removable, held and blocked expired rows."""
         counts_by_outcome = {row[0]: row[1] for row in outcomes}
@@ -421,11 +436,14 @@ class Rows:
             tests.append(sa.tuple_(*self._order) > self._position_params("after"))
         if scope.upto is not None:
             tests.append(sa.tuple_(*self._order) <= self._position_params("upto"))
+        return and_(*tests, *self._unchanged_tests())
+
+    def _unchanged_tests(self) -> Iterator[Test]:
+        """Yield the tests that a row has not been anonymised or soft-deleted yet."""
         if self.policy.anonymise:
-            tests.append(or_(*(column.is_distinct_from(new) for column, new in self._new_values.items())))
+            yield or_(*(column.is_distinct_from(new) for column, new in self._new_values.items()))
         if self.policy.soft_delete is not None:
-            tests.append(times.is_unset(self._table.c[self.policy.soft_delete]))
-        return and_(*tests)
+            yield times.is_unset(self._table.c[self.policy.soft_delete])
 
     def _expired(self, cutoff: ColumnElement[int], *, bounded: bool = False) -> Test:
         """Build the SQL condition that a row has a valid time before ``cutoff`` and matches the policy's ``where``."""

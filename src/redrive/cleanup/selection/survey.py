@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -70,12 +70,13 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
         last_tenant = tenants[-1][0]
 
 
-def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
-    """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
+def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Container[str] = ()) -> SweepSurvey:
+    """Count the rows that a sweep would remove or keep, of tenants ``other_than`` some. Reads the tables in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_tests_by_source(rows))
     removable_count, held_count, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
     removable_scopes, held_scopes = [], []
-    for scope, counts in count_each(db, rows, scopes(db, rows, cutoff_at)):
+    selected = (scope for scope in scopes(db, rows, cutoff_at) if str(scope.tenant) not in other_than)
+    for scope, counts in count_each(db, rows, selected):
         removable_count += counts.free
         sums[graph.root.table] += counts.free
         held_count += counts.held

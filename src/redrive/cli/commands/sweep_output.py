@@ -64,7 +64,7 @@ def print_impact(out: Output, impact: Impact) -> None:
 
 def print_impact_counts(out: Output, impact: Impact) -> None:
     """Print a sweep's affected tables, holds and warnings."""
-    from redrive.cleanup.catalog.periods import describe_invalid_periods
+    from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
     from redrive.cleanup.selection.impact import format_percent
 
     headers = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
@@ -99,5 +99,7 @@ def print_impact_counts(out: Output, impact: Impact) -> None:
         out.warn(describe_invalid_periods(impact.invalid_period_tenants))
     if impact.warning:
         out.warn(impact.warning)
-    if impact.over_limit:
+    if impact.over_limit_tenants:
+        out.warn(f"because of max_share, the rows of {name_tenants(impact.over_limit_tenants)} require confirmation")
+    elif impact.over_limit:
         out.warn("this exceeds max_share, so the sweep requires confirmation")
