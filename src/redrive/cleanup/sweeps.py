@@ -27,6 +27,7 @@ from redrive.cleanup.database.tables import check_installed
 from redrive.cleanup.deletion.cleaner import Cleaner
 from redrive.cleanup.deletion.removal import first_statement
 from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal, reinstate_version, withdraw_version
+from redrive.cleanup.outcomes import OutcomeTracker
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports import ledger_retention, listing, report
@@ -48,7 +49,6 @@ from redrive.cleanup.runs.assessment import assess_sweep, find_exposed_tenants
 from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
-from redrive.cleanup.runs.outcomes import OutcomeTracker
 from redrive.cleanup.selection.impact import Impact, short_period
 from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
@@ -63,8 +63,9 @@ from redrive.domain.units import SECOND, TEN_YEARS
 from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits.gate_names import register_policy
 from redrive.ledger.maintenance.overdue_erasures import record_overdue
-from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes, register_policy
+from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 

@@ -19,12 +19,12 @@ from redrive.cleanup.archives.expiry import ArchiveExpiry
 from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pauses
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
+from redrive.cleanup.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.overdue import find_overdue
 from redrive.cleanup.runs.history import delete_oldest_sweep
 from redrive.cleanup.runs.late_jobs import LateJobs
 from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
-from redrive.cleanup.runs.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
 from redrive.errors import RedriveError

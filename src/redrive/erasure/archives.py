@@ -21,7 +21,7 @@ _REASONS: Final = {
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
     "other_tenant_archive": "this policy has another tenant column, so its archive may contain the tenant's rows under "
-    "other names, such as its projects' IDs; erase each with redrive sweep erase --tenant NAME",
+    "other names, such as its projects' IDs; erase each with redrive sweep erase NAME",
     "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
 }
 

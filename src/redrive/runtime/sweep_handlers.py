@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.deletion.cleaner import UnknownPolicy, defer_to_other_worker
+from redrive.cleanup.outcomes import OutcomeTracker
 from redrive.cleanup.policies.options import parse_policies
 from redrive.cleanup.policies.policy import RetentionPolicy, with_shared_sources
 from redrive.cleanup.runs.admission import HANDLER, SweepPartition
 from redrive.cleanup.runs.outbox_relay import JobQueue
-from redrive.cleanup.runs.outcomes import OutcomeTracker
 from redrive.cleanup.selection.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.sweeps import Sweeps
 from redrive.cleanup.upkeep import SweepMaintenance

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.ledger.maintenance.sweep_outcomes import register_policy
+from redrive.ledger.limits.gate_names import register_policy
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx

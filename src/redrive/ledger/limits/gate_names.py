@@ -138,10 +138,17 @@ def is_known_name(tx: Tx, gate: Gate) -> bool:
     if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
         return True
     if gate.kind is GateKind.DESTINATION:
-        from redrive.ledger.maintenance.sweep_outcomes import is_registered_policy
-
-        return is_registered_policy(tx, gate.name)
+        return bool(tx.rows(sql("maintenance_ran"), (_policy_job(gate.name),)))
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
+
+
+def register_policy(tx: Tx, now: int, policy: str) -> None:
+    """Make a cleanup policy's name known as a destination, and lock that record until the transaction ends."""
+    tx.run(sql("maintenance_set"), (_policy_job(policy), now))
+
+
+def _policy_job(policy: str) -> str:
+    return f"cleanup policy {policy}"
 
 
 def is_job_destination(tx: Tx, name: str) -> bool:

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits.gate_names import register_policy
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 _PREFIX: Final = "sweep outcome "
-_POLICY_PREFIX: Final = "cleanup policy "
 _MAX_PROBLEM_LENGTH: Final = 400
 """Keeps a job's name within the size of an index entry."""
 
@@ -80,16 +80,6 @@ def forget_outcomes(ledger: Ledger, is_removed: Callable[[str], bool]) -> None:
     """Delete the outcomes of the policies whose names satisfy ``is_removed``. Blocks."""
     for policy in filter(is_removed, ledger.peek_sync(read_outcomes)):
         update_outcome(ledger, policy, lambda outcome, now: None)
-
-
-def register_policy(tx: Tx, now: int, policy: str) -> None:
-    """Record a policy's name, which is the destination of its partitions."""
-    tx.run(sql("maintenance_set"), (_POLICY_PREFIX + policy, now))
-
-
-def is_registered_policy(tx: Tx, name: str) -> bool:
-    """Return whether a cleanup policy of this name has been installed."""
-    return bool(tx.rows(sql("maintenance_ran"), (_POLICY_PREFIX + name,)))
 
 
 def _job(outcome: SweepOutcome) -> str:
