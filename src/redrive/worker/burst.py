@@ -77,13 +77,16 @@ class Burst:
         """Return whether an idle worker should exit.
 
         ``shut`` is the last claim's result if all due work was blocked, and its ``look_at`` is when to try again. An
-        isolated child process (``solo``) exits after its idle time even if other work is due.
+        isolated child process (``solo``) exits after its idle time even if other work is due, unless it is waiting for
+        its turn at a concurrency limit.
         """
         if self._linger_s is None or time.monotonic() < self._busy_at + self._linger_s:
             return False
         if solo:
-            self.is_finished = True
-            return True
+            self.is_finished = shut is None or not (shut.full and self._patience.waits_for(shut.look_at))
+            if not self.is_finished:
+                self.reset_idle_timer()
+            return self.is_finished
         self._awaits_reaper = await self._ledger.overdue()
         if self._awaits_reaper:
             return False

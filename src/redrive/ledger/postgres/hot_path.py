@@ -158,6 +158,8 @@ class HotPath:
             wait_times = [row[11] - row[23] for row in rows]  # started_at - available_at
             if info is None:
                 return ClaimResult(leases, wait_times, more=True, recovered=True)
+            if info.get("offered") and self._url.notify:
+                self._notifier.notify_remote()  # a concurrency permit is idle until the next worker in turn claims
             rotation.save_positions(info)
             has_more, next_poll_at = rotation.should_claim_again(info, len(leases))
             claimed = ClaimResult(

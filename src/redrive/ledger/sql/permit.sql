@@ -7,7 +7,7 @@ SELECT json_group_array(json_array(o, gate, kind, weight, interval_ns, burst, ta
                                    paused_until, breaker, max(breaker_until, coalesce(
                                      (SELECT s.leased_until FROM delivery_state s
                                       WHERE s.seq = probe_seq AND s.fence = probe_fence AND s.disposition = 1
-                                        AND breaker = 2), 0))))
+                                        AND breaker = 2), 0)), waiters))
 FROM (
   SELECT c.key AS o, g.*
   FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each('[0,1,2,3,4,1]') v
@@ -20,6 +20,10 @@ FROM (
 -- name: gate_spend (sqlite)
 -- Consume rate limit tokens. ?1 gate ?2 tat_ns
 UPDATE gate SET tat_ns = ?2 WHERE gate = ?1
+
+-- name: gate_set_waiters (sqlite)
+-- ?1 gate ?2 waiters
+UPDATE gate SET waiters = ?2 WHERE gate = ?1
 
 -- name: gate_probe (sqlite)
 -- Make a circuit breaker half-open and record its trial delivery. ?1 gate ?2 seq ?3 until ?4 now

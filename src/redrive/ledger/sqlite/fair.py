@@ -167,6 +167,7 @@ class FairSelection:
         A line is a (route, lane) pair: a handler version's first attempts (lane 0), retries (1) or replays (2). Queues
         that run out of due deliveries are put to sleep, which hides the rest from claims until they are due.
         """
+        self.limits.routes = routes
         has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
         if next_wake_at is not None and next_wake_at <= self._now:
             self._tx.run(sql("fair_wake"), (self._now, MAX_WAKEUPS))
@@ -202,6 +203,7 @@ class FairSelection:
         ``routes`` are the handler versions to try. ``limits.bar`` is set when a global or handler-wide limit is
         reached.
         """
+        self.limits.routes, self.limits.is_solo = routes, True
         self._has_limits = self._read_queue_state(routes)[0]
         for route in routes:
             for seq in self._query_json("fair_solo", (route, self._now, 256)):
@@ -212,6 +214,8 @@ class FairSelection:
                 if self._has_limits:
                     self._load_limits([flow])
                 self._select_from_flow(flow, 1)
+                if flow.denied:
+                    self.limits.join_waiters(flow.limiting, route)
             if self._remaining <= 0 or self.limits.bar == GateKind.ALL:
                 break
             self.limits.bar = None
@@ -232,6 +236,8 @@ class FairSelection:
         reached.
         """
         count_before, target = len(self.seqs), len(self.seqs) + quota
+        if self.limits.bar == GateKind.ALL:
+            self.limits.skip_route(line[0])
         if quota <= 0 or self._is_blocked(line[0]):
             return 0
         backlog_flows: list[_Flow] = []
@@ -536,6 +542,8 @@ class FairSelection:
                 selected_seqs = self.limits.choose_probe(flow.limiting, flow.route, flow.flow, selected_seqs)
             flow.denied = len(selected_seqs) < wanted
             self.limits.consume(flow.limiting, selected_seqs)
+            if flow.denied and flow.route is not None:
+                self.limits.join_waiters(flow.limiting, flow.route)
         count = len(selected_seqs)
         flow.seqs, flow.read, flow.taken = flow.seqs[count:], flow.read - count, flow.taken + count
         self.seqs += selected_seqs

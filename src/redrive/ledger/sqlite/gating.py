@@ -15,6 +15,7 @@ from redrive.domain import gates
 from redrive.domain.gates import Breaker, GateKind
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.sqlite.waiters import PermitWaiters
 
 PLACE_US: Final = 100_000
 """Polling interval at a concurrency limit. Workers are not notified when another worker frees a permit."""
@@ -37,9 +38,12 @@ class GateRow:
     paused_until: int
     breaker: int
     breaker_until: int
+    waiters_json: str | None = None
     room: int = -1
     """The number of leases allowed in this claim, or -1 if not yet computed."""
     used: int = 0
+    permit_count: int | None = None
+    """The number of concurrency permits available to this claim, if the scope has such a limit."""
 
     def closed_until(self, now: int) -> int:
         """Return the time until which the scope is paused or blocked, or 0 if it is neither."""
@@ -65,6 +69,11 @@ class ClaimLimits:
         self._gate_rows: dict[int, GateRow] = {}
         self._selected: list[tuple[int, Sequence[GateRow]]] = []
         """The selected deliveries, each with the limits it counts against."""
+        self._waiters: dict[int, PermitWaiters] = {}
+        self.routes: Sequence[int] = ()
+        """The routes that the claim serves."""
+        self.is_solo = False
+        """Whether the claim is for deliveries that must run in an isolated process."""
         self.closed = False
         """Whether any delivery was blocked or throttled."""
         self.full = False
@@ -141,6 +150,22 @@ class ClaimLimits:
         for gate in limiting:
             gate.used += len(seqs)
 
+    def join_waiters(self, limiting: Sequence[GateRow], route: int) -> None:
+        """Make a throttled route wait for its turn at each of these limits that has no permit left."""
+        for gate in limiting:
+            if gate.used == gate.permit_count:
+                self._waiters_of(gate).join(route)
+
+    def skip_route(self, route: int) -> None:
+        """Record that a route with ready deliveries is not searched, which a full global limit can cause."""
+        self.join_waiters([gate for gate in self._gate_rows.values() if gate.kind == GateKind.ALL], route)
+
+    def save_waiters(self) -> None:
+        """Persist the lists of waiting routes that this claim changed."""
+        for number, waiters in self._waiters.items():
+            if (waiters_json := waiters.to_json()) != self._gate_rows[number].waiters_json:
+                self._tx.run(sql("gate_set_waiters"), (number, waiters_json))
+
     def charge(self, until: int) -> frozenset[int]:
         """Persist the rate tokens and concurrency permits that this claim used.
 
@@ -175,7 +200,15 @@ class ClaimLimits:
             if gate.interval_ns is not None:
                 gate.room = min(gate.room, gates.available_tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
             if gate.concurrency is not None:
-                gate.room = min(gate.room, max(0, gate.concurrency - permits_in_use[gate.gate]))
+                gate.permit_count = max(0, gate.concurrency - permits_in_use[gate.gate])
+                if gate.permit_count and gate.waiters_json:
+                    gate.permit_count = self._waiters_of(gate).take_turn(self.routes, gate.permit_count)
+                gate.room = min(gate.room, gate.permit_count)
+
+    def _waiters_of(self, gate: GateRow) -> PermitWaiters:
+        if gate.gate not in self._waiters:
+            self._waiters[gate.gate] = PermitWaiters(gate.waiters_json, self._now, solo=self.is_solo)
+        return self._waiters[gate.gate]
 
     def _held(self, limited_gates: Sequence[GateRow]) -> dict[int, int]:
         """Count concurrency permits in use. Near the limit, first revoke the permits of expired leases permanently."""
@@ -184,7 +217,9 @@ class ClaimLimits:
         in_use = dict.fromkeys([gate.gate for gate in limited_gates], 0)
         in_use.update(self._tx.rows(sql("permits_held"), (json.dumps(list(in_use)),)))
         near_limit = [
-            gate.gate for gate in limited_gates if (gate.concurrency or 0) < in_use[gate.gate] + self._batch_size
+            gate.gate
+            for gate in limited_gates
+            if gate.waiters_json or (gate.concurrency or 0) < in_use[gate.gate] + self._batch_size
         ]
         if near_limit:
             gates_json = json.dumps(near_limit)

@@ -55,6 +55,7 @@ def reserve(
     if prefetch is not None and not _may_prefetch(tx, leases, choice.limits.limited_seqs, prefetch):
         turns.rewind()
         return ClaimResult([], [], more=True, refused=True)
+    choice.limits.save_waiters()
     probes: frozenset[int] = frozenset()
     if leases:
         updated_count = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))

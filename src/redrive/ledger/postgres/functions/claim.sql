@@ -7,7 +7,7 @@
 --
 -- A route is a handler version, a share is a tenant, and a flow is the queue for one route, destination and tenant. A
 -- lane is first attempts (0), retries (1) or replays (2). A gate is a limit scope. The type claim is defined in
--- migration 32. Throttled flows are parked, so that none of the four reads them (claim_parking.sql).
+-- migrations. Throttled flows are parked, so that none of the four reads them (claim_parking.sql).
 --
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
 -- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
@@ -82,6 +82,8 @@ BEGIN
                AND (parking.is_draining OR parking.woken_at IS NOT NULL OR parking.check_at <= now_us);
   c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives,
                             without IS NOT NULL OR parking.check_at IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
+  c.routes := of_routes;
+  c.is_solo := solo;
   dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
           + {schema}.dead_entries_1('{schema}.delivery_state_fair');
   IF due_from IS NOT NULL AND c.room > 0 AND NOT solo AND NOT unparking THEN
@@ -196,7 +198,7 @@ BEGIN
     'probes', probes, 'solo', solo_due, 'more', c.cut AND c.room > 0, 'full', full_up,
     'closed', c.closed OR throttled, 'parked', c.closed AND NOT throttled, 'limited', permit_seqs,
     'unpark_at', parking.opens_at, 'waited', c.waited_us, 'now', now_us,
-    'complete', complete, 'dead_entries', dead, 'rival', rival,
+    'complete', complete, 'dead_entries', dead, 'rival', rival, 'offered', c.has_offered,
     'look_at', least(nullif(c.open_at, 9223372036854775807),   -- a pause without an end
                      refill_at, CASE WHEN c.room > 0 AND NOT solo THEN wake_at END));
   RETURN NEXT;
@@ -219,7 +221,8 @@ BEGIN
            '[]', '{}', '{}', '{}',
            '{}', '{}', '{}', '{}', '{}', '{}',
            '{}', '{}', '{}',
-           '{}', '{}', '{}')::{schema}.claim;
+           '{}', '{}', '{}',
+           '{}', false, '{}', false)::{schema}.claim;
   IF gated THEN
     c.open_at := (SELECT greatest(g.paused_until, g.blocked_until) FROM {schema}.gate g
                   WHERE g.kind = 0 AND g.name = '' AND greatest(g.paused_until, g.blocked_until) > now_us);
@@ -318,6 +321,7 @@ BEGIN
       SELECT g.states, g.limits, g.opens INTO states, limits, opens
       FROM {schema}.gates_over_1(of_route, 0, seqs, flows, c.now_us, true) g;
       c := {schema}.lock_limits_1(c, states, limits, opens);
+      PERFORM {schema}.join_waiters_1(c, of_route, 0, seqs, flows, states, limits);
     END IF;
     FOR i IN 1 .. cardinality(seqs) LOOP
       EXIT WHEN c.room <= 0;

@@ -124,6 +124,9 @@ BEGIN
         around := false;
         CONTINUE;
       END IF;
+      IF c.full_gates <> '{}' THEN
+        PERFORM {schema}.join_waiters_1(c, of_route, of_lane, step.f_share, step.f_flow, states, limits);
+      END IF;
       IF 2 = ANY (states) OR 0 = ANY (c.gate_rooms) THEN
         PERFORM {schema}.park_1(c, of_route, of_lane, step.f_share, step.f_flow,
                                 {schema}.flows_to_park_1(c, states, limits, opens));

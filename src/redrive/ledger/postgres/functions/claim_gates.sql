@@ -102,6 +102,7 @@ CREATE OR REPLACE FUNCTION {schema}.lock_limits_1(INOUT c {schema}.claim, states
 LANGUAGE plpgsql AS $$
 DECLARE
   needed bigint[]; locked bigint[]; rooms int[]; began bigint;
+  free_counts int[]; waiters text[];
 BEGIN
   IF 2 = ANY (states) THEN
     c.closed := true;
@@ -123,11 +124,19 @@ BEGIN
     END IF;
     c.waited_us := c.waited_us + {schema}.clock_us() - began;
     c.now_us := greatest(c.now_us, {schema}.clock_us());
-    SELECT array_agg(n.gate), array_agg(coalesce(r.room, 0)) INTO needed, rooms
-    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms_1(locked, c.now_us, c.room) r ON r.gate = n.gate;
+    SELECT array_agg(n.gate), array_agg(coalesce(r.room, 0)), array_agg(r.free_count), array_agg(r.waiters)
+    INTO needed, rooms, free_counts, waiters
+    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms_2(locked, c.now_us, c.room) r ON r.gate = n.gate;
     c.gates := c.gates || needed;
     c.gate_rooms := c.gate_rooms || rooms;
     c.gate_used := c.gate_used || array_fill(0, ARRAY[cardinality(needed)]);
+    FOR i IN 1 .. cardinality(needed) LOOP
+      IF free_counts[i] <= 0 THEN
+        c.full_gates := c.full_gates || needed[i];
+      ELSIF free_counts[i] > 0 AND waiters[i] IS NOT NULL THEN
+        c := {schema}.take_permit_turn_1(c, needed[i], free_counts[i], waiters[i]::jsonb);
+      END IF;
+    END LOOP;
   END IF;
 END
 $$;
@@ -187,9 +196,9 @@ $$;
 --
 -- The result is the smaller of the remaining rate tokens and concurrency permits, or 0 if the scope was blocked while
 -- the claim waited for the lock. Each unexpired lease holds a permit. An expired lease loses its permit permanently,
--- unless another transaction currently has the delivery locked.
-CREATE OR REPLACE FUNCTION {schema}.gate_rooms_1(of_gates bigint[], now_us bigint, most int)
-RETURNS TABLE (gate bigint, room int) LANGUAGE plpgsql
+-- unless another transaction currently has the delivery locked. free_count is the number of unused permits.
+CREATE OR REPLACE FUNCTION {schema}.gate_rooms_2(of_gates bigint[], now_us bigint, most int)
+RETURNS TABLE (gate bigint, room int, free_count int, waiters text) LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 DECLARE
@@ -197,8 +206,8 @@ DECLARE
 BEGIN
   tight := ARRAY(SELECT g.gate FROM {schema}.gate g
                  WHERE g.gate = ANY (of_gates) AND g.concurrency IS NOT NULL
-                   AND g.concurrency < most + (SELECT count(*) FROM {schema}.permit p
-                                               WHERE p.gate = g.gate AND p.given_away = 0));
+                   AND (g.waiters IS NOT NULL OR g.concurrency < most + (SELECT count(*) FROM {schema}.permit p
+                                                                         WHERE p.gate = g.gate AND p.given_away = 0)));
   IF tight <> '{}' THEN
     DELETE FROM {schema}.permit p
     WHERE p.gate = ANY (tight)
@@ -217,16 +226,18 @@ BEGIN
          least(CASE WHEN g.interval_ns IS NULL THEN most
                     ELSE greatest(0, least(most, (now_us * 1000 + g.burst * g.interval_ns - greatest(g.tat_ns, now_us * 1000))
                                                  / g.interval_ns)) END,
-               CASE WHEN g.concurrency IS NULL THEN most
-                    ELSE greatest(0, least(most, g.concurrency - (SELECT count(*) FROM {schema}.permit p
-                                                                  WHERE p.gate = g.gate AND p.given_away = 0))) END,
+               greatest(0, least(most, g.free_count)),
                CASE WHEN greatest(g.blocked_until, g.paused_until) > now_us THEN 0
                     WHEN g.breaker = 0 THEN most
                     WHEN g.breaker_until > now_us THEN 0
-                    ELSE 1 END)::int
-  FROM {schema}.gate g WHERE g.gate = ANY (of_gates);
+                    ELSE 1 END)::int,
+         g.free_count, g.waiters
+  FROM (SELECT g.*, CASE WHEN g.concurrency IS NOT NULL THEN g.concurrency - (
+                 SELECT count(*)::int FROM {schema}.permit p WHERE p.gate = g.gate AND p.given_away = 0) END AS free_count
+        FROM {schema}.gate g WHERE g.gate = ANY (of_gates) OFFSET 0) g;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.gate_rooms_2 TO PUBLIC;   -- see claim_parking.sql
 
 -- Estimate how many deliveries, up to mine, the limits allow in total, using each unblocked flow's tightest limit.
 CREATE OR REPLACE FUNCTION {schema}.passable_1(f_limits text[], f_state int[], g_gates bigint[], g_rooms int[],

@@ -260,6 +260,11 @@ BEGIN
       CONTINUE;
     END IF;
     wait := {schema}.longest_wait_1(head, now_us);
+    IF wait.awaits = 2 AND NOT {schema}.is_waiter_1(head, f.route, wait.scope) THEN
+      -- Only a claim that meets the flow can add its route to the limit's waiters. That claim parks it again.
+      wait.awaits := NULL;
+      wait.scope := NULL;
+    END IF;
     IF wait.awaits IS NULL THEN
       -- Try again soon if the deliveries are locked. Otherwise, the next check is only a safeguard.
       wait.awaits := 0;

@@ -247,3 +247,9 @@ RETURNS boolean LANGUAGE sql AS $$
   SELECT false
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.unpark_quotas_1 TO PUBLIC;
+
+-- 0.8.0 refuses a ledger without this function.
+CREATE OR REPLACE FUNCTION {schema}.gate_rooms_1(of_gates bigint[], now_us bigint, most int)
+RETURNS TABLE (gate bigint, room int) LANGUAGE sql AS $$
+  SELECT r.gate, r.room FROM {schema}.gate_rooms_2(of_gates, now_us, most) r
+$$;
