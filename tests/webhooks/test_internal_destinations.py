@@ -158,10 +158,12 @@ def test_command_warns_that_a_dropped_job_type_can_reach_endpoints(saas):
     assert any("jobs.**" in line and "endpoints" in line for line in result.err.splitlines())
 
 
-@pytest.mark.parametrize(("failing_types", "is_open"), [(["jobs.a"], False), (["jobs.a", "jobs.b"], True)])
-def test_circuit_breaker_opens_only_if_several_job_types_fail(saas, failing_types, is_open):
+@pytest.mark.parametrize(("healthy_types", "is_open"), [(["jobs.b"], False), ([], True)])
+def test_circuit_breaker_stays_closed_for_one_failing_job_type_while_another_succeeds(saas, healthy_types, is_open):
     jobs = add_internal(saas)
-    tally = DestinationTally(jobs.destination_id, 0, 50, None, None, failed_types=failing_types)
+    tally = DestinationTally(
+        jobs.destination_id, len(healthy_types), 50, None, None, succeeded_types=healthy_types, failed_types=["jobs.a"]
+    )
     report = WorkerReport(destinations=[tally])
     for _ in range(3):
         opened = saas.app.ledger.transact_sync(lambda tx, now: store_report(tx, now, 1, report, BreakerRules()))

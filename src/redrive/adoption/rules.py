@@ -31,7 +31,7 @@ STEPS: Final = (
     AdoptionStep(
         "resetting alerts and circuit breakers",
         steps.reset_health,
-        "alert_group gate breaker_window failure_streak failure_snapshot",
+        "alert_group gate breaker_window failing_work failure_streak failure_snapshot",
     ),
 )
 

@@ -163,6 +163,7 @@ def reset_health(adoption: Adoption) -> None:
         for (destination,) in tx.rows(sql("adoption_open_breakers")):
             close_breaker(tx, now, destination)
         tx.run(sql("adoption_clear_breaker_windows"))
+        tx.run(sql("failing_work_clear"))
         tx.run(sql("adoption_clear_failure_streaks"))
         tx.run(sql("adoption_clear_failures"))
         tx.run(sql("adoption_clear_alerts"))

@@ -12,6 +12,8 @@ from redrive.errors import InvalidInput
 
 HEARD_US: Final = 2 * SECOND
 """Minimum delay from the first failure to opening. Workers report every 0.5 to 1.5 s, so all have reported by then."""
+INTERNAL_PROBE_US: Final = 5 * SECOND
+"""Longest time between the starts of two probes of an internal destination."""
 _HEALTHY: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP, OutcomeKind.PERMANENT)
 _UNHEALTHY: Final = (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
 _DESTINATION_WIDE: Final = (Category.TLS, Category.CREDENTIAL_REFUSED)

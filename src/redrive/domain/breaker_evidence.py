@@ -65,6 +65,11 @@ class BreakerEvidence:
         """The work types that fail consistently."""
         return {work_type for work_type in self.failing if self.streaks.get(work_type, 0) >= _BROKEN_STREAK}
 
+    @property
+    def blames_one_type(self) -> bool:
+        """Whether a single work type fails while another succeeds."""
+        return len(self.failing) == 1 and bool(self.succeeding)
+
     def observe(self, now: int, succeeded: Collection[str], failed: Collection[str], failure_count: int) -> None:
         """Add the work types of a worker's report. The failure of a type that was succeeding ends the excuse."""
         if any(work_type in succeeded or work_type in self.succeeding for work_type in failed):

@@ -32,6 +32,11 @@ def is_http_job(handler: str) -> bool:
     return handler.startswith(HTTP_JOB_PREFIX)
 
 
+def work_type_of(handler: str) -> str:
+    """Return the event type of an HTTP job's handler, or else the handler."""
+    return handler.removeprefix(HTTP_JOB_PREFIX)
+
+
 def executor_of(handler: str) -> str:
     """Return the name under which workers register the code that runs a handler's deliveries."""
     return WEBHOOK if is_http_job(handler) else handler
@@ -43,6 +48,11 @@ def runs_user_code(handler: str, destination: str = "") -> bool:
     An application's own handler may be named ``queue.NAME`` too, so a built-in one is recognized by its destination.
     """
     return executor_of(handler) != WEBHOOK and not (destination and handler == QUEUE_PREFIX + destination)
+
+
+def is_tenant_job(handler: str, destination: str) -> bool:
+    """Return whether a handler runs the application's jobs, in Python or over HTTP, so that tenants share it."""
+    return is_http_job(handler) or (runs_user_code(handler, destination) and handler not in SWEEPS and handler != ALERT)
 
 
 def has_registered_destinations(handler: str) -> bool:

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
+
+from redrive.domain.gates import blocks_destination
+from redrive.domain.outcome import Outcome
+
+AttemptSample = tuple[int, int, int, str, int]
+"""An attempt's duration and start time, and its delivery's deadline, tenant and seq."""
 
 
 class TenantTally(NamedTuple):
@@ -27,7 +34,7 @@ class DestinationTally(NamedTuple):
     refused: int = 0
     """Number of the failures that were rejected credentials."""
     throttled: int = 0
-    """Number of 429 responses without Retry-After. Not included in ``failed``."""
+    """Number of 429 responses without Retry-After. Only an internal destination's are included in ``failed``."""
     longest_us: int = 0
     """Duration of the longest attempt."""
     acknowledged: int = 0
@@ -37,6 +44,50 @@ class DestinationTally(NamedTuple):
     succeeded_types: Sequence[str] = ()
     """The event types, or the handlers of jobs, that ``succeeded`` counts."""
     failed_types: Sequence[str] = ()
+
+
+class JobTally(NamedTuple):
+    """The results of one tenant's jobs of one handler and destination since the last report."""
+
+    tenant: str
+    handler: str
+    succeeded: int = 0
+    failed: int = 0
+    busy_us: int = 0
+    """Total duration of the failures."""
+    failed_seq: int = 0
+    """One of the deliveries that failed."""
+    throttled: int = 0
+    """Number of the failures in which an internal destination asked us to slow down."""
+
+
+class JobAttempts(NamedTuple):
+    """Attempts of one handler with the same outcome. They are counted by tenant only where some tenant fails."""
+
+    handler: str
+    outcome: Outcome
+    is_healthy: bool
+    attempts: Sequence[AttemptSample]
+
+
+def tally_by_tenant(groups: Sequence[JobAttempts]) -> list[JobTally]:
+    """Count one destination's attempts by tenant and handler."""
+    tallies: dict[tuple[str, str], JobTally] = {}
+    for handler, outcome, is_healthy, attempts in groups:
+        by_tenant = defaultdict(list)
+        for duration_us, _, _, tenant, seq in attempts:
+            by_tenant[tenant].append((duration_us, seq))
+        for tenant, own in by_tenant.items():
+            tally = tallies.get((tenant, handler)) or JobTally(tenant, handler)
+            if is_healthy:
+                tally = tally._replace(succeeded=tally.succeeded + len(own))
+            else:
+                busy_us = tally.busy_us + sum(duration_us for duration_us, _ in own)
+                tally = tally._replace(failed=tally.failed + len(own), busy_us=busy_us, failed_seq=own[-1][1])
+                if blocks_destination(outcome):
+                    tally = tally._replace(throttled=tally.throttled + len(own))
+            tallies[tenant, handler] = tally
+    return list(tallies.values())
 
 
 class EndTally(NamedTuple):
@@ -94,3 +145,5 @@ class WorkerReport(NamedTuple):
     stuck: Sequence[tuple[str, int]] | None = None
     """Attempts that are running past their timeout, by handler. None leaves the stored counts unchanged."""
     handlers: Sequence[HandlerTally] = ()
+    jobs: Mapping[str, Sequence[JobAttempts]] = {}
+    """The attempts of tenants' jobs, by destination. Jobs without one are under the empty name."""

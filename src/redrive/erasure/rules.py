@@ -56,7 +56,11 @@ STEPS: Final = (
     ),
     ErasureStep("limits", configuration.erase_limits, "gate gate_event pause permit endpoint_quota"),
     ErasureStep(ARCHIVES, None),
-    ErasureStep("monitoring", monitoring.erase_monitoring, "tenant_minute failure_snapshot alert_group foreign_queue"),
+    ErasureStep(
+        "monitoring",
+        monitoring.erase_monitoring,
+        "tenant_minute failing_work failure_snapshot alert_group foreign_queue",
+    ),
     ErasureStep("audit_log", _redact_audit_log, "audit"),
 )
 

@@ -21,7 +21,8 @@ from redrive.insight.health.wording import format_time as format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON, is_postponed
+from redrive.ledger.limits.slowing import SLOWING_REASON
+from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
@@ -170,9 +171,18 @@ def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: s
     )
 
 
+def _postponement_text(tx: Tx, seq: int, due_at: int) -> str:
+    """Return a clause that explains a due time that was set because of other deliveries' failures, if it was."""
+    for *_, reason, amount in tx.rows(sql("transitions"), (seq,)):
+        if amount == due_at and reason in (POSTPONEMENT_REASON, SLOWING_REASON):
+            return f"; postponed because {reason}"
+    return ""
+
+
 def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> StateReason:
     attempts = [attempt for attempt in timeline.load_attempts(tx, seq) if attempt.generation == view.generation]
     attempt_text = f"attempt {view.attempt + 1} of {view.max_attempts}"
+    postponement = _postponement_text(tx, seq, view.available_at)
     if view.deferrals:
         times = "once" if view.deferrals == 1 else f"{view.deferrals} times"
         text = (
@@ -180,12 +190,10 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
             f"deferred {times} without using an attempt, "
             f"{view.last_category})"
         )
-        return StateReason("put_off", text, None, view.available_at)
+        return StateReason("put_off", text + postponement, None, view.available_at)
     if not attempts:
         text = f"scheduled for {format_time(view.available_at, now)} ({attempt_text})"
-        if is_postponed(tx, seq, view.available_at):
-            text += f"; postponed because {POSTPONEMENT_REASON}"
-        return StateReason("not_due", text, None, view.available_at)
+        return StateReason("not_due", text + postponement, None, view.available_at)
     last_attempt = attempts[-1]
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))
     jitter_text = f"{Policy.from_spec(spec[0][0]).jitter.value} jitter, " if spec else ""
@@ -202,7 +210,7 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
     )
     if last_attempt.category == Category.CREDENTIAL_REFUSED:
         text += f"; {describe_rejected_credential(tx, view.destination)}"
-    return StateReason("retry", text, last_attempt.ended_at, view.available_at)
+    return StateReason("retry", text + postponement, last_attempt.ended_at, view.available_at)
 
 
 def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> StateReason:

@@ -7,6 +7,7 @@ from typing import Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import blocks_destination
+from redrive.domain.handlers import is_http_job
 from redrive.domain.outcome import Outcome
 from redrive.worker.heartbeat import lease_clock
 
@@ -25,10 +26,16 @@ class BlockedDestinations:
     """This worker's blocked destinations and their expiry times. ``account`` groups those that share a rate limit."""
 
     def __init__(self, account: Account | None = None) -> None:
-        self._account = account or by_destination
+        self._receiver_account = account or by_destination
         """Maps a lease to its account at the receiving service. Destinations with one account are blocked together."""
         self._until: dict[str, float] = {}
         """When each account's block ends, on the lease clock."""
+
+    def _account(self, lease: Lease) -> str:
+        """Return the scope of a lease's block. At an internal destination, it is the tenant's jobs of one type."""
+        if is_http_job(lease.handler):
+            return f"{lease.destination} {lease.handler} {lease.tenant}"
+        return self._receiver_account(lease)
 
     def record_outcome(self, lease: Lease, outcome: Outcome) -> bool:
         """Block the destination on this worker if an attempt's outcome asks to back off, and return whether it did."""
@@ -53,8 +60,8 @@ class BlockedDestinations:
         return True
 
     def share_account(self, one: Lease, other: Lease) -> bool:
-        """Return whether two leases have the same destination, or the same account at the receiving service."""
-        if one.destination == other.destination:
+        """Return whether two leases are blocked together."""
+        if one.destination == other.destination and not is_http_job(one.handler):
             return True
         account = self._account(one)
         return account != one.destination and account == self._account(other)

@@ -8,13 +8,15 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, NamedTuple
 
+from redrive.domain.blame import SLOW_FAILURE_US
 from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.gates import blocks_destination
+from redrive.domain.handlers import WEBHOOK, is_http_job, is_tenant_job
 from redrive.domain.histogram import build_histogram
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
-from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally, HandlerTally
+from redrive.domain.worker_report import AgesLeft, AttemptSample, DestinationTally, EndTally, HandlerTally, JobAttempts
 
 _BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
 _STREAK_FAILURES: Final = (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
@@ -30,8 +32,7 @@ class _Group(NamedTuple):
 
     outcome: Outcome
     """The first attempt's outcome."""
-    times: list[tuple[int, int, int]]
-    """Each attempt's duration, start time and delivery deadline, in microseconds."""
+    times: list[AttemptSample]
 
 
 @dataclass(slots=True)
@@ -49,6 +50,11 @@ class _Health:
     unacknowledged: int = 0
     succeeded_types: set[str] = field(default_factory=set)
     failed_types: set[str] = field(default_factory=set)
+
+
+def _health_of(handler: str, outcome: Outcome) -> bool | None:
+    """Return an outcome's health signal. An internal destination's refusal is a failure, as it blocks nothing yet."""
+    return False if is_http_job(handler) and blocks_destination(outcome) else health_signal(outcome)
 
 
 class AttemptCounters:
@@ -82,7 +88,7 @@ class AttemptCounters:
         group = self._groups.get(group_key)
         if group is None:
             group = self._groups[group_key] = _Group(outcome, [])
-        group.times.append((duration_us, lease.started_at, lease.deadline_at))
+        group.times.append((duration_us, lease.started_at, lease.deadline_at, lease.tenant, lease.seq))
 
     def record_lost(self, whose: Iterable[tuple[str, str]]) -> None:
         """Count attempts whose worker was lost, each by its handler and destination."""
@@ -92,7 +98,7 @@ class AttemptCounters:
         """Return health statistics for each destination that had relevant outcomes."""
         health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
         for (handler, destination, *_, event_type), (outcome, times) in self._groups.items():
-            is_healthy = health_signal(outcome)
+            is_healthy = _health_of(handler, outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
             affects_streak = handler == WEBHOOK and (is_healthy is not None or outcome.category in _STREAK_FAILURES)
             if not destination or (is_healthy is None and not throttled and not affects_streak):
@@ -133,6 +139,16 @@ class AttemptCounters:
             )
             for destination, health in health_by_destination.items()
         ]
+
+    def jobs(self) -> dict[str, list[JobAttempts]]:
+        """Return the attempts of tenants' jobs by destination. Without one, only slow failures can harm other work."""
+        jobs: dict[str, list[JobAttempts]] = {}
+        for (handler, destination, *_), (outcome, times) in self._groups.items():
+            if is_tenant_job(handler, destination) and (is_healthy := _health_of(handler, outcome)) is not None:
+                attempts = times if is_healthy or destination else [one for one in times if one[0] >= SLOW_FAILURE_US]
+                if attempts:
+                    jobs.setdefault(destination, []).append(JobAttempts(handler, outcome, is_healthy, attempts))
+        return jobs
 
     def handlers(self) -> list[HandlerTally]:
         """Return each handler's attempt counts, durations and failure categories."""
@@ -183,7 +199,7 @@ class AttemptCounters:
             )
             if outcome.kind in SUCCESS:
                 time_to_deadline[handler, version] += [
-                    deadline_at - started_at - duration for duration, started_at, deadline_at in times
+                    deadline_at - started_at - duration for duration, started_at, deadline_at, _, _ in times
                 ]
         tallies += [
             EndTally(*handler_destination, WORKER_LOST.kind, WORKER_LOST.category, count)

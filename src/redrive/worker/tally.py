@@ -93,7 +93,7 @@ class WorkerStatistics:
             self._claims = self._empty_claims = 0
             return None
         tenants = [TenantTally(name, *counts) for name, counts in self._tenants.items()]
-        handlers = self.counts.handlers()
+        handlers, jobs = self.counts.handlers(), self.counts.jobs()
         outcome_tallies, succeeded = self.counts.drain()
         report = WorkerReport(
             tenants,
@@ -108,6 +108,7 @@ class WorkerStatistics:
             outcome_tallies,
             succeeded,
             handlers=handlers,
+            jobs=jobs,
         )
         self._clear()
         return report

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
+from redrive.domain.blame import MAX_BLOCK_US
 from redrive.domain.decide import Decision, EntryKind, decide
 from redrive.domain.delivery import (
     AFTER_SUCCESS,
@@ -26,6 +27,7 @@ from redrive.domain.delivery import (
     lease_key,
 )
 from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destination
+from redrive.domain.handlers import is_http_job
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
@@ -242,9 +244,14 @@ def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: Sta
     """Stop sending to a destination that is rate limiting us, until its Retry-After time or for a default period.
 
     The block covers all destinations in its credential scope, which share an account. Without Retry-After, an existing
-    adaptive rate limit slows the requests instead.
+    adaptive rate limit slows the requests instead. An internal destination is blocked briefly, and only once workers'
+    reports show that it is overloaded for everybody.
     """
     wait_us = min(completion.outcome.retry_after_us or DEFAULT_BLOCK_US, policy.retry_after_cap)
+    if is_http_job(row.handler):
+        if not tx.rows(sql("breaker_overloaded"), (row.destination, now)):
+            return
+        wait_us = min(wait_us, MAX_BLOCK_US)
     scope = gates.throttling_scope(tx, row.handler, row.destination)
     if not completion.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, scope):
         return

@@ -6,7 +6,7 @@ by an operator or the configuration takes precedence. All functions run in the c
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate, GateKind, Rate, next_adaptive_rate
@@ -20,6 +20,7 @@ STEP_US: Final = 900_000
 """Minimum interval between changes to an adaptive rate, regardless of the number of workers."""
 QUIET_US: Final = 60_000_000
 """Idle time after which a destination's adaptive rate limit is removed."""
+_MIN_INTERNAL_RATE: Final = Rate(1, 1_000_000)
 
 
 class RateChange(NamedTuple):
@@ -35,17 +36,21 @@ def is_adaptive(tx: Tx, gate: Gate) -> bool:
     return row is not None and row.origin == gates.ADAPTIVE
 
 
-def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
+def compute_changes(
+    tx: Tx, now: int, tallies: Sequence[DestinationTally], internal: Collection[str] = ()
+) -> dict[Gate, RateChange]:
     """Compute adaptive rate limits from a worker's counts of successful and throttled (429) requests by destination.
 
     A throttled destination or credential gets a rate unless it already has limits (an ``origin``). An existing rate is
-    adjusted at most every ``STEP_US``, and removed after ``QUIET_US`` without an adjustment.
+    adjusted at most every ``STEP_US``, and removed after ``QUIET_US`` without an adjustment. The rate of an
+    ``internal`` destination stays high enough to notice its recovery.
     """
     current_rates = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
         for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
     }
     counts_by_scope: dict[Gate, list[int]] = {}
+    internal_scopes = set()
     # Look up the scope only of destinations that may have a rate, so that the other destinations cost no query.
     rate_limited_names = {limit_scope.name for limit_scope in current_rates}
     if any(limit_scope.kind is GateKind.CREDENTIAL for limit_scope in current_rates):
@@ -54,7 +59,10 @@ def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> di
         }
     for tally in tallies:
         if tally.throttled or tally.destination in rate_limited_names:
-            counts = counts_by_scope.setdefault(gates.throttling_scope(tx, WEBHOOK, tally.destination), [0, 0])
+            limit_scope = gates.throttling_scope(tx, WEBHOOK, tally.destination)
+            if tally.destination in internal:
+                internal_scopes.add(limit_scope)
+            counts = counts_by_scope.setdefault(limit_scope, [0, 0])
             counts[0] += tally.succeeded
             counts[1] += tally.throttled
     rate_changes: dict[Gate, RateChange] = {}
@@ -62,7 +70,10 @@ def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> di
         if limit_scope in current_rates:
             rate, changed_at = current_rates[limit_scope]
             if now >= changed_at + STEP_US and (succeeded or throttled):
-                rate_changes[limit_scope] = RateChange(next_adaptive_rate(rate, succeeded, throttled), is_new=False)
+                new_rate = next_adaptive_rate(rate, succeeded, throttled)
+                if new_rate and limit_scope in internal_scopes:
+                    new_rate = max(new_rate, _MIN_INTERNAL_RATE, key=lambda other: other.per_second)
+                rate_changes[limit_scope] = RateChange(new_rate, is_new=False)
         elif throttled and ((view := gates.find(tx, now, limit_scope)) is None or view.origin is None):
             rate_changes[limit_scope] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
     return rate_changes | {

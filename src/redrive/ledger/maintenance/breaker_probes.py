@@ -12,12 +12,15 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from typing import Final, NamedTuple
 
+from redrive.domain.blame import FORGET_US, Streaks
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.breaker_evidence import BreakerEvidence, ProbeCandidate
 from redrive.domain.gates import FOREVER, Breaker
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits.slowing import forget_old_streaks
 from redrive.ledger.maintenance.failing_types import postpone_failing_types
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables import failing_work
 from redrive.ledger.tx import Tx
 
 PAGE_SIZE = 1000
@@ -33,6 +36,7 @@ class _SearchedDelivery(NamedTuple):
     is_retry: bool
     is_claimable: bool
     due_at: int
+    tenant: str
 
 
 @dataclass(slots=True)
@@ -45,11 +49,15 @@ class _Cursor:
 
 
 def review_breakers(ledger: Ledger, rules: BreakerRules, stop: threading.Event) -> bool:
-    """Keep failing work types from delaying others. Return whether a probe was brought forward. Blocks."""
+    """Keep failing work from delaying other work. Return whether a delivery was brought forward. Blocks."""
     if not ledger.peek_sync(lambda tx: tx.rows(sql("breaker_any_evidence"))):
         return False
     has_advanced = choose_probes(ledger, rules, stop)
     postpone_failing_types(ledger, rules, stop)
+    params = (ledger.estimate() - FORGET_US,)
+    for (destination,) in ledger.peek_sync(lambda tx: tx.rows(sql("failing_work_unattended"), params)):
+        while not stop.is_set() and ledger.transact_sync(partial(forget_old_streaks, destination), "maintenance"):
+            has_advanced = True
     return has_advanced
 
 
@@ -63,11 +71,12 @@ def choose_probes(ledger: Ledger, rules: BreakerRules, stop: threading.Event) ->
     for destination, searched_seq in ledger.peek_sync(lambda tx: tx.rows(sql("breaker_searches_due"), params)):
         if stop.is_set():
             break
-        has_advanced |= ledger.transact_sync(partial(_search, rules, destination, searched_seq))
+        has_advanced |= ledger.transact_sync(partial(search_probe, rules, destination, searched_seq))
     return has_advanced
 
 
-def _search(rules: BreakerRules, destination: str, searched_seq: int, tx: Tx, now: int) -> bool:
+def search_probe(rules: BreakerRules, destination: str, searched_seq: int, tx: Tx, now: int) -> bool:
+    """Continue one breaker's search from ``searched_seq``. Return whether its probe was brought forward."""
     prefer_index_scans(tx, sort=False)
     rows = tx.rows(sql("breaker_search_lock"), (destination, searched_seq))
     if not rows:
@@ -78,12 +87,16 @@ def _search(rules: BreakerRules, destination: str, searched_seq: int, tx: Tx, no
         searched_seq, cursor = 0, _Cursor()
     # New deliveries are read twice, in case one had not committed, or had not been given its turn in a sequence.
     next_searched_seq = cursor.newest_seq
-    candidates = []
-    for delivery in _read_pages(tx, now, destination, searched_seq, cursor):
+    deliveries = _read_pages(tx, now, destination, searched_seq, cursor)
+    if evidence.probe is not None:  # the previous choice competes again, and its tenant is not stored
+        params = (destination, evidence.probe.seq - 1, evidence.probe.seq + 1, 1, now)
+        deliveries += map(_SearchedDelivery._make, tx.rows(sql("breaker_search_page"), params))
+    candidates = {}
+    for delivery in deliveries:
         if delivery.work_type is not None:
             candidate = ProbeCandidate(delivery.seq, delivery.work_type, bool(delivery.is_retry))
             if delivery.is_claimable:
-                candidates.append(candidate)
+                candidates[candidate] = delivery.tenant
             elif delivery.due_at > now and evidence.is_untried(candidate):
                 cursor.restart_at = min(cursor.restart_at, delivery.due_at)
     has_advanced = _offer(tx, now, rules, destination, evidence, candidates)
@@ -114,15 +127,27 @@ def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _
 
 
 def _offer(
-    tx: Tx, now: int, rules: BreakerRules, destination: str, evidence: BreakerEvidence, candidates: list[ProbeCandidate]
+    tx: Tx,
+    now: int,
+    rules: BreakerRules,
+    destination: str,
+    evidence: BreakerEvidence,
+    tenants: dict[ProbeCandidate, str],
 ) -> bool:
     """Store the best candidate for claims, unless the probe has started. Return whether it was brought forward."""
     for breaker, opened_at, probe_at, _ in tx.rows(sql("breaker_find"), (destination,)):
         if breaker == Breaker.OPEN:
             previous = evidence.probe
-            evidence.choose_probe(candidates)
+            streaks, latest_at = Streaks(failing_work.load(tx, destination, set(tenants.values()))), probe_at
+            if tenants and streaks.active and len({*tenants.values(), *(s.tenant for s in streaks.active)}) > 1:
+                evidence.probe = probe = streaks.choose_probe(tenants, evidence.failing)
+                evidence.is_probe_untried = evidence.is_untried(probe)
+                if (tenants[probe], probe.work_type) not in streaks.last_failures():  # it may be healthy
+                    latest_at = max(now, opened_at + 2 * rules.open_us)
+            else:
+                evidence.choose_probe(tenants)
             if evidence.probe is not None and evidence.probe != previous:
-                early_at = evidence.advance_probe(rules, now, opened_at, probe_at)
+                early_at = min(evidence.advance_probe(rules, now, opened_at, probe_at), latest_at)
                 tx.run(sql("breaker_probe_choose"), (destination, evidence.probe.seq, early_at))
                 return bool(early_at < probe_at)
     return False

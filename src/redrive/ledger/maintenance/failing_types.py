@@ -1,7 +1,7 @@
 """Postponement of a failing event type that keeps a destination's other events waiting.
 
-A type that fails slowly, as by timing out, fills the destination's slots while its circuit breaker is closed. Jobs need
-no such rule, because claims rotate among handlers.
+A type that fails slowly, as by timing out, fills the destination's slots while its circuit breaker is closed. Jobs,
+including an internal destination's, have a queue per type and are slowed by ``limits/slowing.py`` instead.
 """
 
 from __future__ import annotations
@@ -54,12 +54,6 @@ def postpone_failing_types(ledger: Ledger, rules: BreakerRules, stop: threading.
             break
         if events := ledger.read_sync(partial(_find_obstructing, destination, broken_types, ledger.estimate())):
             ledger.transact_sync(partial(_postpone, rules, events), "maintenance")
-
-
-def is_postponed(tx: Tx, seq: int, due_at: int) -> bool:
-    """Return whether a postponement set a delivery's due time."""
-    history = tx.rows(sql("transitions"), (seq,))
-    return any((reason, amount) == (POSTPONEMENT_REASON, due_at) for *_, reason, amount in history)
 
 
 def _find_obstructing(destination: str, broken_types: Collection[str], now: int, tx: Tx) -> list[_WaitingEvent]:

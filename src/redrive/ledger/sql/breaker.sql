@@ -33,6 +33,14 @@ INSERT INTO {schema}.breaker_window (destination, from_at, succeeded, failed, ev
 VALUES ($1::text, $2::bigint, 0, 0, $3::text)
 ON CONFLICT (destination) DO UPDATE SET evidence = excluded.evidence
 
+-- name: breaker_overloaded_set
+-- $1 destination $2 until
+UPDATE {schema}.breaker_window SET overloaded_until = $2::bigint WHERE destination = $1::text
+
+-- name: breaker_overloaded
+-- $1 destination $2 now
+SELECT 1 FROM {schema}.breaker_window WHERE destination = $1::text AND overloaded_until > $2::bigint
+
 -- name: breaker_window_drop
 -- $1 destination
 DELETE FROM {schema}.breaker_window WHERE destination = $1::text
@@ -59,7 +67,7 @@ UNION ALL
 SELECT name FROM {schema}.gate WHERE kind = 2 AND breaker > 0
 
 -- name: breaker_any_evidence
-SELECT 1 FROM {schema}.breaker_window WHERE evidence IS NOT NULL LIMIT 1
+SELECT 1 FROM {schema}.breaker_window WHERE evidence IS NOT NULL UNION ALL SELECT 1 FROM {schema}.failing_work LIMIT 1
 
 -- name: breaker_searches_due
 -- The open breakers whose search for a probe has deliveries to read, and its position. $1 now $2 limit
@@ -87,8 +95,8 @@ WHERE destination = $1::text
 SELECT s.seq, CASE WHEN s.disposition = 0 THEN coalesce(
          (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq), d.handler) END,
        s.attempt > 0, s.hold = 0 AND s.stage < 2 AND s.available_at <= $5::bigint AND s.deadline_at > $5::bigint,
-       s.available_at
-FROM (SELECT seq, handler, event_seq FROM {schema}.delivery
+       s.available_at, d.tenant
+FROM (SELECT seq, tenant, handler, event_seq FROM {schema}.delivery
       WHERE destination = ANY (ARRAY[$1::text]) AND seq > $2::bigint AND seq < $3::bigint
       ORDER BY destination DESC, seq DESC LIMIT $4::bigint) d
 CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = d.seq OFFSET 0) s
@@ -96,7 +104,7 @@ CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = d.seq 
 -- name: breaker_search_page (sqlite)
 SELECT s.seq, CASE WHEN s.disposition = 0 THEN coalesce(
          (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq), d.handler) END,
-       s.attempt > 0, s.hold = 0 AND s.stage < 2 AND s.available_at <= ?5 AND s.deadline_at > ?5, s.available_at
+       s.attempt > 0, s.hold = 0 AND s.stage < 2 AND s.available_at <= ?5 AND s.deadline_at > ?5, s.available_at, d.tenant
 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
 WHERE d.destination = ?1 AND d.seq > ?2 AND d.seq < ?3
 ORDER BY d.seq DESC LIMIT ?4
@@ -122,9 +130,10 @@ UPDATE {schema}.gate AS g SET probe_deadline = $2::bigint + 10000000 WHERE g.gat
 UPDATE delivery_state SET stage = 0 WHERE seq = ?1 AND stage = 1
 
 -- name: breakers_failing
--- The webhook destinations with recent failures and a closed breaker, and their evidence. $1 earliest window start
+-- Tenants' destinations with recent failures and a closed breaker, and their evidence. $1 earliest window start
 SELECT w.destination, w.evidence FROM {schema}.breaker_window w
-WHERE w.evidence IS NOT NULL AND w.from_at >= $1::bigint AND substr(w.destination, 1, 4) = 'dst_'
+WHERE w.evidence IS NOT NULL AND w.from_at >= $1::bigint
+  AND (SELECT d.tenant FROM {schema}.destination d WHERE d.destination_id = w.destination) <> ''
   AND coalesce((SELECT g.breaker FROM {schema}.gate g WHERE g.kind = 2 AND g.name = w.destination), 0) = 0
 
 -- name: breaker_waiting_events

@@ -178,6 +178,7 @@ DROP TABLE IF EXISTS permit;
 DROP TABLE IF EXISTS pause;
 DROP TABLE IF EXISTS gate_event;
 DROP TABLE IF EXISTS breaker_window;
+DROP TABLE IF EXISTS failing_work;
 DROP TABLE IF EXISTS tenant_minute;
 DROP TABLE IF EXISTS worker_minute;
 DROP TABLE IF EXISTS work_counter;
