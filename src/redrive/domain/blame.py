@@ -105,21 +105,26 @@ class Streaks:
         shortest_us = min(rules.open_us, INTERNAL_PROBE_US) if is_http_job(tally.handler) else rules.open_us
         return max(shortest_us, min(tally.busy_us // tally.failed * slowed_count // _PROBE_SLOTS, rules.open_most_us))
 
-    def choose_probe(self, tenants: Mapping[ProbeCandidate, str], failed_types: Mapping[str, int]) -> ProbeCandidate:
+    def choose_probe(
+        self, tenants: Mapping[ProbeCandidate, str], failed_types: Mapping[str, int], opens: int
+    ) -> ProbeCandidate:
         """Return the candidate whose tenant and type have gone longest without failing, and fail least elsewhere.
 
         ``tenants`` has each candidate's tenant, and ``failed_types`` the time at which each type last had its turn.
+        Every other one of the breaker's ``opens`` prefers a tenant or type without any failure. Doing so every time
+        would let a broken type's endless untried tenants take all probes.
         """
         last_failures = self.last_failures()
         by_tenant = Counter(tenant for tenant, _ in last_failures)
         by_type = Counter(work_type for _, work_type in last_failures)
 
-        def rank(candidate: ProbeCandidate) -> tuple[int, int, bool, int]:
+        def rank(candidate: ProbeCandidate) -> tuple[int, bool, int, bool, int]:
             tenant, work_type = tenants[candidate], candidate.work_type
             failed_at = (
                 last_failures.get((tenant, work_type), 0) if by_type[work_type] else failed_types.get(work_type, 0)
             )
-            return failed_at, by_tenant[tenant] + by_type[work_type], candidate.is_retry, -candidate.seq
+            counts = by_tenant[tenant], by_type[work_type]
+            return failed_at, opens % 2 == 1 and all(counts), sum(counts), candidate.is_retry, -candidate.seq
 
         best = min(tenants, key=rank)
         return min(c for c, tenant in tenants.items() if tenant == tenants[best] and c._replace(seq=best.seq) == best)

@@ -135,12 +135,12 @@ def _offer(
     tenants: dict[ProbeCandidate, str],
 ) -> bool:
     """Store the best candidate for claims, unless the probe has started. Return whether it was brought forward."""
-    for breaker, opened_at, probe_at, _ in tx.rows(sql("breaker_find"), (destination,)):
+    for breaker, opened_at, probe_at, opens in tx.rows(sql("breaker_find"), (destination,)):
         if breaker == Breaker.OPEN:
             previous = evidence.probe
             streaks, latest_at = Streaks(failing_work.load(tx, destination, set(tenants.values()))), probe_at
             if tenants and streaks.active and len({*tenants.values(), *(s.tenant for s in streaks.active)}) > 1:
-                evidence.probe = probe = streaks.choose_probe(tenants, evidence.failing)
+                evidence.probe = probe = streaks.choose_probe(tenants, evidence.failing, opens)
                 evidence.is_probe_untried = evidence.is_untried(probe)
                 if (tenants[probe], probe.work_type) not in streaks.last_failures():  # it may be healthy
                     latest_at = max(now, opened_at + 2 * rules.open_us)
