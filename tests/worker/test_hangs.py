@@ -140,6 +140,24 @@ def test_hung_handler_stops_no_other_work_and_can_be_interrupted(
 
 
 @pytest.mark.slow
+@pytest.mark.promise("narrowest-blame")
+def test_tenant_with_several_hung_handlers_leaves_overflow_slots_to_other_tenants(rig: HangRig) -> None:
+    handlers = [f"blocks{number}" for number in range(6)]
+    for handler in handlers:
+        rig.app.handler(handler)(rig.blocks)
+        for key in range(4):
+            rig.app.enqueue(handler, key=key, tenant="acme")
+
+    def scenario() -> None:
+        rig.age_until(lambda: len(rig.started) >= 18)
+        healthy = [rig.app.enqueue("other", key=key, tenant="zoe") for key in range(6)]
+        rig.age_until(lambda: rig.is_delivered(*healthy))
+        assert len(rig.started) == 18
+
+    rig.run(scenario)
+
+
+@pytest.mark.slow
 def test_only_attempts_that_do_not_advance_are_stalled(rig: HangRig) -> None:  # noqa: C901 - one function per handler
     app, release, stopped = rig.app, rig.release, []
 

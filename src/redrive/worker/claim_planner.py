@@ -245,7 +245,9 @@ class ClaimPlanner:
             for entry in slots.running.values()
             if entry.lease.handler != WEBHOOK and entry not in slots.stuck.entries
         )
-        room = overflow_room(jobs, settings.slots, settings.overflow_slots)
+        room = overflow_room(
+            jobs, settings.slots, settings.overflow_slots, sorted({*map(handler_of, self.routes())} - {WEBHOOK})
+        )
         return room if room.size > 0 else None
 
     def _job_capacity(self) -> int:
