@@ -8,7 +8,7 @@ from tests.support.fleet_support import execute
 from tests.support.tenant_traffic import FAULTS, tenant_traffic
 
 from redrive import Policy
-from redrive.ledger.limits import slowing
+from redrive.ledger.lifecycle import slowing
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("narrowest-blame")]
 TENANTS = [f"t{number}" for number in range(60)]
@@ -50,6 +50,13 @@ def test_two_broken_tenants_are_slowed_and_do_not_delay_another(traffic, way, fa
     assert traffic.longest_wait_s(run_healthy_jobs(traffic, 40)) <= 2
     assert not gate_events(traffic)
     assert 0 < len(traffic.failures(since_s=16)) <= 4 * 7
+
+
+@pytest.mark.full_except("postgres")
+def test_one_tenants_large_failing_backlog_does_not_delay_another(traffic):
+    break_tenants(traffic, ["acme"], count=1500)
+    assert traffic.longest_wait_s(run_healthy_jobs(traffic, 30)) <= 2
+    assert len(traffic.failures()) < 100
 
 
 @pytest.mark.parametrize("fault", ["retry-after", "429"])

@@ -5,7 +5,7 @@ from tests.support.duties import run_duties
 from tests.support.fleet_support import execute
 from tests.support.stepped_traffic import stepped_traffic
 
-from redrive.ledger.maintenance import breaker_probes
+from redrive.ledger.limits import probe_search
 from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON
 from redrive.ledger.stats.duties import DutyKind
 
@@ -140,7 +140,7 @@ def test_type_that_appears_after_probes_have_slowed_down_does_not_wait_for_the_n
 
 @pytest.mark.full_except("sqlite")
 def test_search_reads_a_large_backlog_a_page_at_a_time(traffic, monkeypatch):
-    monkeypatch.setattr(breaker_probes, "PAGE_SIZE", 10)
+    monkeypatch.setattr(probe_search, "PAGE_SIZE", 10)
     slow_down_probes(traffic)
     traffic.publish("paid")
     traffic.publish("digest", 55)

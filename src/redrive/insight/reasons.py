@@ -18,10 +18,10 @@ from redrive.insight.health.causes import Cause, CauseFinder, gate_of
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import format_relative_time as format_relative_time
 from redrive.insight.health.wording import format_time as format_time
+from redrive.ledger.lifecycle.slowing import SLOWING_REASON
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.slowing import SLOWING_REASON
 from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span

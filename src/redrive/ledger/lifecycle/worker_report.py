@@ -19,9 +19,10 @@ from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.handlers import is_http_job, work_type_of
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, JobAttempts, WorkerReport, tally_by_tenant
-from redrive.ledger.limits import adaptive_rate, gates, slowing
+from redrive.ledger.lifecycle import slowing
+from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
-from redrive.ledger.maintenance.breaker_probes import search_probe
+from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import counters, destinations, failure_streaks, handler_periods, stuck
 from redrive.ledger.tx import Tx

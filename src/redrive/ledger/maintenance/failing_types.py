@@ -1,7 +1,7 @@
 """Postponement of a failing event type that keeps a destination's other events waiting.
 
 A type that fails slowly, as by timing out, fills the destination's slots while its circuit breaker is closed. Jobs,
-including an internal destination's, have a queue per type and are slowed by ``limits/slowing.py`` instead.
+including an internal destination's, have a queue per type and are slowed by ``lifecycle/slowing.py`` instead.
 """
 
 from __future__ import annotations

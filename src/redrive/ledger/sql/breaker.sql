@@ -90,7 +90,7 @@ SET evidence = $2::text, search_cursor = $3::text, searched_seq = $4::bigint, se
 WHERE destination = $1::text
 
 -- name: breaker_search_page (postgres)
--- A destination's newest deliveries between two seqs, as breaker_probes._SearchedDelivery.
+-- A destination's newest deliveries between two seqs, as probe_search._SearchedDelivery.
 -- $1 destination $2 above $3 below $4 limit $5 now
 SELECT s.seq, CASE WHEN s.disposition = 0 THEN coalesce(
          (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq), d.handler) END,
