@@ -96,10 +96,11 @@ def run_scenario(name, project):
     (project.folder / "fixed").touch()
     confirmation = ["--yes"] if name == "sequence_stopped" else []  # a terminal would prompt for it
     project.start(*shlex.split(opened["command"])[1:], *confirmation)
+    if name == "hanging":  # the command also paused the tenant, which keeps the alert open
+        until(lambda: {blocker.code for blocker in project.app.insight.health().problems} == {"paused"}, DEADLINE_S)
+        project.start("--app", "shop:app", "resume", "--tenant", "acme", "--reason", "fixed")
     until(lambda: received(project.hooks)[1:], DEADLINE_S)
     times = f"opened after {opened_at - started_at:.0f} s, resolved {time.monotonic() - opened_at:.0f} s later"
-    if name == "hanging":  # the command also paused the tenant
-        project.start("--app", "shop:app", "resume", "--tenant", "acme", "--reason", "fixed")
     until(project.is_drained, DEADLINE_S)
     return f"{name}: {times}, by {opened['command']}"
 

@@ -70,7 +70,7 @@ def test_fleet_that_scales_to_zero_reports_a_stopped_sequence_and_its_end(app, c
     with use_hints(HintBuilder.from_options({"ledger": "postgresql://shop:hunter2@db/shop"})):
         autoscale()
     [opened] = received(hooks)
-    assert (opened["code"], opened["waiting"], opened["blockers"][0]["tenant"]) == ("sequence_stopped", 1, "acme")
+    assert (opened["code"], opened["waiting"], opened["blockers"][0]["tenant"]) == ("sequence_stopped", 2, "acme")
     assert opened["command"].startswith("redrive --ledger postgresql://shop@db/shop ")
     assert "PGPASSWORD" in opened["remedy"]
     app.dead_letters.discard(Selection(), reason="obsolete")

@@ -1,32 +1,39 @@
 """When alerts open and resolve, given a series of health reports."""
 
 import random
+from dataclasses import replace
 
 import pytest
 from tests.alerts.rig import blocker, report
 
-from redrive.alerts.tracking import AlertGroup, group_incidents
+from redrive.alerts.conditions import find_conditions
+from redrive.alerts.harm import Example, scope_id
+from redrive.alerts.tracking import AlertTracker
 from redrive.domain.units import DAY, SECOND
+from redrive.ledger.records import Count
 
 pytestmark = pytest.mark.promise("alerts-bounded")
 
 
 class Timeline:
     def __init__(self):
-        self.now, self.states = 10 * DAY, {}
+        self.now, self.state = 10 * DAY, AlertTracker().to_json()
+        self.latest, self.examples, self.is_receiver_down = {}, {}, False
 
     def run(self, seconds, blockers=(), *, complete=True, step=10):
         """Report the same blockers for a while, and return the notices."""
         endpoint_ids = {incident.name for incident in blockers if incident.name.startswith("dst_")}
-        notices, grouped = [], group_incidents(report(self.now, blockers), endpoint_ids)
+        notices = []
         for _ in range(seconds // step):
             self.now += step * SECOND
-            for name in self.states.keys() | grouped.keys():
-                group = AlertGroup.from_json(self.states[name]) if name in self.states else AlertGroup(name=name)
-                group.observe(grouped.get(name, {}), self.now, complete=complete)
-                notices.append(group.next_notice(grouped.get(name, {}), "production", self.now))
-                self.states[name] = group.to_json()
-        return list(filter(None, notices))
+            tracker, unsent = AlertTracker.from_json(self.state), self.latest if self.is_receiver_down else ()
+            incidents = find_conditions(report(self.now, blockers), tracker.conditions, endpoint_ids, endpoint_ids)
+            tracker.observe(incidents, self.examples, self.now, complete=complete)
+            tracker.end(self.examples, [], self.now, complete=complete)
+            notices += tracker.due_notices(incidents, self.latest, unsent, "production", self.now)
+            self.latest |= {notice["id"]: notice for notice in notices}
+            self.state = tracker.to_json()
+        return notices
 
 
 @pytest.fixture
@@ -57,7 +64,7 @@ def test_brief_incidents_and_warnings_raise_nothing(timeline):
 def test_ten_thousand_endpoints_give_one_alert_and_a_small_state(timeline, code):
     [opened] = timeline.run(120, endpoints(range(10_000), code))
     assert (opened["count"], opened["waiting"], len(opened["blockers"])) == (10_000, 70_000, 5)
-    assert len(str(timeline.states)) < 5000
+    assert len(timeline.state) < 5000
     assert [notice["status"] for notice in timeline.run(600)] == ["resolved"]
 
 
@@ -65,7 +72,7 @@ def test_ten_thousand_endpoints_give_one_alert_and_a_small_state(timeline, code)
 def test_slowly_spreading_outage_gives_a_handful_of_alerts(timeline):
     failing, counts = endpoints(range(10_000)), [2**power for power in range(15)]
     notices = [notice for count in (*counts, *reversed(counts)) for notice in timeline.run(60, failing[:count])]
-    assert [notice["status"] for notice in notices + timeline.run(600)] == ["opened"] * 5 + ["resolved"] * 5
+    assert [notice["status"] for notice in notices + timeline.run(3600, step=60)] == ["opened"] * 5 + ["resolved"] * 5
 
 
 @pytest.mark.slow
@@ -78,8 +85,8 @@ def test_churn_of_customer_endpoints_neither_spams_nor_delays_other_incidents(ti
     for new in (
         blocker("mail"),
         blocker("export"),
-        blocker("mail", "failing"),
-        blocker("export", "failing"),
+        blocker("invoice", "failing"),
+        blocker("report", "failing"),
         blocker("crm", "failing", "destination", "default"),
     ):
         current.append(new)
@@ -106,11 +113,43 @@ def test_flapping_is_damped(timeline):
     assert [notice["status"] for notice in notices + timeline.run(120)] == ["opened", "resolved"] * 2
 
 
-def test_stream_of_new_incidents_is_rate_limited_and_none_is_lost(timeline):
-    stopped = [blocker(str(number), "sequence_stopped", "sequence", "acme") for number in range(14)]
-    notices = [notice for count in range(1, 15) for notice in timeline.run(60, stopped[:count])]
-    assert [notice["count"] for notice in notices] == [1] * 5
-    assert [notice["count"] for notice in timeline.run(120, stopped)] == [9]
+def test_storm_reports_new_incidents_within_five_minutes_until_ten_notices_are_spent(timeline):
+    codes, current, minutes, reported = ("hanging", "failing", "unserved", "dead_letters"), [], [], 0
+    for minute in range(130):
+        if minute < 40:
+            current.append(replace(blocker(str(minute), codes[minute % 4]), since_at=timeline.now))
+        for notice in timeline.run(60, current if minute < 65 else (), step=30):
+            minutes.append(minute)
+            reported += notice["count"] * (notice["status"] == "opened")
+        assert reported >= len(current) - 4 or len(minutes) == 10
+    assert reported == 40
+    assert all(later - earlier > 60 for earlier, later in zip(minutes, minutes[10:], strict=False))
+    timeline.run(7200, step=600)
+    assert {notice["status"] for notice in timeline.latest.values()} == {"resolved"}
+
+
+def test_receiver_that_is_down_for_hours_is_owed_at_most_ten_notices(timeline):
+    timeline.is_receiver_down, hung = True, [blocker(str(number)) for number in range(15)]
+    assert sum(len(timeline.run(3600, hung[:count], step=1800)) for count in range(15)) == 10
+
+
+def test_further_causes_of_one_harm_send_nothing_but_later_harm_does(timeline):
+    timeline.examples["dlv_1"] = Example([scope_id("handler", "mail", None)], died_at=0, is_unsettled=False)
+    breaker = replace(blocker("smtp", "breaker_open", "destination"), delivery="dlv_1")
+    stages = [blocker("mail", "failing"), breaker, blocker("mail", "not_starting")]
+    assert [len(timeline.run(600, [stage])) for stage in stages] == [1, 0, 0]
+    hang = replace(blocker("mail"), since_at=timeline.now)
+    assert [notice["code"] for notice in timeline.run(60, [stages[-1], hang])] == ["hanging"]
+
+
+def test_growth_and_age_of_dead_work_cause_a_few_reminders(timeline):
+    notices = []
+    for count in range(1, 145):  # twelve hours
+        timeline.examples["dlv_1"] = Example([], died_at=timeline.now, is_unsettled=True)
+        dead = replace(blocker("mail", "dead_letters"), waiting=Count(count), delivery="dlv_1")
+        notices += timeline.run(300, [dead], step=300)
+    assert [notice["update"] for notice in notices] == [0, 1, 2, 3]
+    assert [notice["waiting"] for notice in timeline.run(30 * 86_400, [dead], step=21_600)] == [144] * 3
 
 
 def test_incomplete_reports_resolve_only_after_a_long_absence(timeline):

@@ -150,6 +150,7 @@ def test_replay_or_discard_request_without_a_filter_is_rejected_even_for_a_singl
         "/redrives/preview": {},
         "/redrives": {**reason, "start": True},
         "/dead-letters/discard/preview": {},
+        "/dead-letters/acknowledge": reason,
         "/dead-letters/discard": reason,
     }.items():
         assert operator.post(path, 422, deliveries=[], **body)["param"] == "deliveries", path

@@ -199,6 +199,7 @@ def check_replays(cli: Operator) -> None:
     cli.work()
     cli("dead export --file dead.jsonl")
     cli(f"correct {dead[0]} [] --reason typo")
+    cli(f"dead acknowledge {dead[1]} --reason known", yes=True)
     cli(f"dead approve-discard {dead[1]} --reason agreed", yes=True)
     cli(f"cancel {dead[1]} --reason old", yes=True)
     cli("replay rules --approve-over 0 --reason careful")

@@ -43,6 +43,8 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             app.init()
             assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
             checkpoint = app.audit.verify().checkpoint
+            old_dead_letters = [blocker for blocker in app.insight.health().blockers if blocker.code == "dead_letters"]
+            assert [blocker.severity for blocker in old_dead_letters] == ["warning"]
             assert [erasure.tenant for erasure in app.erasures.unfinished()] == ["umbrella"]
             edited = shop["build"]({**shop["NOTES"], "holds": False}, clock=clock)[0]
             with edited, pytest.raises(ConfigError, match="legal_hold"):

@@ -84,6 +84,7 @@ VIEWS: Final = {
     "bulk-retry": View("/bulk/retry?destination={crm}", f"{FACT}, {ROW}"),
     "bulk-cancel": View("/bulk/cancel?destination={crm}", f"{FACT}, {ROW}"),
     "bulk-export": View("/bulk/export?handler=mail", FACT),
+    "bulk-acknowledge": View("/bulk/acknowledge?handler=mail", f"{FACT}, {ROW}"),
     "bulk-discard": View("/bulk/discard?handler=mail", f"{FACT}, {ROW}"),
     "destinations": View("/destinations"),
     "destination-failing": View("/destinations/{accounting}", FACT),

@@ -21,6 +21,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/bulk/retry", {}, Role.OPERATOR),
     ("/recover", {}, Role.OPERATOR),
     ("/bulk/cancel", {}, Role.OPERATOR),
+    ("/bulk/acknowledge", {}, Role.OPERATOR),
     ("/bulk/discard", {}, Role.OPERATOR),
     ("/bulk/discard/approve", {}, Role.APPROVER),
     ("/bulk/export", {}, Role.OPERATOR),
@@ -154,7 +155,7 @@ def test_no_form_touches_another_tenants_work(form_rig: FormRig) -> None:
             also_allowed = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
             also_allowed |= {303} if path == "/deliveries/arguments" else set()  # only sets a cookie
             also_allowed |= (
-                {409} if path.startswith("/bulk/discard") else set()
+                {409} if path.startswith(("/bulk/discard", "/bulk/acknowledge")) else set()
             )  # the form has no digest from a preview
             assert status in ({403} if role is Role.VIEWER else {403, 404, 422} | also_allowed), (path, role)
     assert form_rig.stands() == before

@@ -14,6 +14,7 @@ from tests.support.bulk_rig import cli as cli
 from tests.support.bulk_rig import testbed as testbed
 from tests.support.cli_rig import ok, run, until
 from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, ConsoleRig
+from tests.support.fleet_support import execute
 
 from redrive.client import Client
 from redrive.console.pages import bulk
@@ -103,6 +104,20 @@ def test_approval_to_discard_dead_letters_needs_a_second_user_expires_and_covers
         assert_refused(ann)
         bob.dead_letters.approve_discard(selection, reason="agreed")
         assert ann.dead_letters.discard(selection, reason="test data") == 4
+
+
+def test_acknowledging_is_audited_and_confined_to_the_users_tenants(testbed: ConsoleRig, address: str) -> None:
+    testbed.destination("bank", "zoe")
+    testbed.publish(2)
+    testbed.publish(tenant="zoe")
+    testbed.work(INVALID)
+    browser = testbed.browser("ann", Role.OPERATOR, ["acme"])
+    preview = browser.get("/bulk?action=acknowledge&state=dead&apply=matching", follow_redirects=True)
+    submit(browser, preview)
+    with Client(address, testbed.token("bob", Role.OPERATOR)) as bob:
+        assert bob.dead_letters.acknowledge(Selection(DeadLetterFilter(handler="webhook")), reason="known") == 1
+    entries = execute(testbed.app.url, "SELECT actor FROM {s}audit WHERE action = 'dead.acknowledged' ORDER BY audit")
+    assert (entries, len(testbed.app.dead_letters.list())) == ([("ann",), ("bob",)], 3)
 
 
 def test_console_cancels_only_previewed_deliveries_of_its_tenant(testbed: ConsoleRig) -> None:

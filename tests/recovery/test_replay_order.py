@@ -125,7 +125,8 @@ def test_only_a_halted_replay_is_reported_as_stopping_its_sequences(rig, on_dead
     rig.enqueue(1, sequence="order:7", tenant="acme")
     for _ in ("reserved", "queued"):
         assert stopped(rig) == rig.app.releases.obstacles(plan) == []
-        assert "incident" not in {blocker.severity for blocker in rig.app.insight.health().blockers}
+        incidents = {blocker.code for blocker in rig.app.insight.health().blockers if blocker.severity == "incident"}
+        assert incidents <= {"dead_letters"}
         rig.step()
     rig.app.releases.halt(plan, reason="wait")
     assert rig.drain(1) == []

@@ -215,6 +215,7 @@ def cases(world, tenant):
         "releases.end": calls_with("redrive_id", tenant.running, **REASON),
         "releases.start": calls_with("redrive_id", tenant.running),
         "plans.reject": replay(**REASON),
+        "dead_letters.acknowledge": calls_with("selection", *selections, **REASON),
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),

@@ -76,6 +76,7 @@ COMMANDS = {
     "cancel": each(["{waiting}", "{dead}", "{dead} --dead", "--dead --destination {destination}", *REPLAYS], CONFIRM),
     "correct": [f"{{dead}} null {CHANGE}"],
     "dead correct": [f"{{dead}} null {CHANGE}"],
+    "dead acknowledge": each(["{dead}", *FILTERS], CONFIRM),
     "dead approve-discard": each(["{dead}", *FILTERS], CONFIRM),
     "dead discard": each(["{dead}", *FILTERS], CONFIRM),
     "sweep erase": ["{name}", f"{{name}} {CONFIRM}"],

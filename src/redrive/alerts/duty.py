@@ -25,8 +25,9 @@ from redrive.worker.maintenance import DutyResult, in_thread
 _TURN: Final = "alerts"
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
-_TAKEOVER_S: Final = 30
-"""Seconds after which another worker replaces one whose survey has not finished."""
+_TAKEOVER_S: Final = 20
+"""Seconds after which another worker replaces one whose survey has not finished. Workers of 0.8.0 wait for 30, and
+so leave the surveys to newer workers during an upgrade."""
 _REST_FACTOR: Final = 9
 """After a survey, no worker starts one for this multiple of its duration."""
 _SHUTDOWN_GRACE_S: Final = 2.0
@@ -34,7 +35,7 @@ _SHUTDOWN_GRACE_S: Final = 2.0
 
 def survey_for_alerts(tx: Tx, now: int) -> HealthReport:
     """Survey all work except the notices themselves."""
-    return survey_health(tx, now, limit=sys.maxsize, incidents_only=True, ignored_handlers=(ALERT,))
+    return survey_health(tx, now, limit=sys.maxsize, incidents_only=True, ignored_handlers=(ALERT,), for_alerts=True)
 
 
 class AlertDuty(Duty):

@@ -21,6 +21,7 @@ class AlertNotice(TypedDict):
 
     id: str
     status: Literal["opened", "resolved"]
+    update: int
     confirmed: bool
     environment: str
     at: str
@@ -34,12 +35,15 @@ class AlertNotice(TypedDict):
     blockers: list[dict[str, Any]]
 
 
-def opened_notice(alert_id: str, blockers: Sequence[WorkBlocker], environment: str, now: int) -> AlertNotice:
-    """Describe a new alert. ``blockers`` are in the order of the health report."""
+def opened_notice(
+    alert_id: str, blockers: Sequence[WorkBlocker], environment: str, now: int, update: int = 0
+) -> AlertNotice:
+    """Describe an alert that has had ``update`` notices. The most important of the ``blockers`` comes first."""
     first, hints = blockers[0], current_hints()
     return AlertNotice(
         id=alert_id,
         status="opened",
+        update=update,
         confirmed=True,
         environment=environment,
         at=format_iso(now),
@@ -64,9 +68,9 @@ def _command(blockers: Sequence[WorkBlocker]) -> str:
     return blockers[0].command or "redrive status"
 
 
-def resolved_notice(opened: AlertNotice, now: int) -> AlertNotice:
+def resolved_notice(opened: AlertNotice, now: int, *, is_confirmed: bool = True) -> AlertNotice:
     """Describe the end of an alert."""
-    notice: AlertNotice = {**opened, "status": "resolved", "at": format_iso(now)}
+    notice: AlertNotice = {**opened, "status": "resolved", "confirmed": is_confirmed, "at": format_iso(now)}
     if opened["code"] == BlockerCode.HANGING:
         notice["remedy"], notice["command"] = _AFTER_HANG, current_hints().apply("redrive status")
     return notice
@@ -74,7 +78,8 @@ def resolved_notice(opened: AlertNotice, now: int) -> AlertNotice:
 
 def slack_message(notice: AlertNotice) -> dict[str, str]:
     """Convert a notice to the body of a Slack incoming webhook."""
-    title = f"*redrive alert {notice['status']}* in {notice['environment']} ({notice['id']})"
+    status = "updated" if notice["status"] == "opened" and notice.get("update") else notice["status"]
+    title = f"*redrive alert {status}* in {notice['environment']} ({notice['id']})"
     if notice["status"] == "resolved":
         parts = [title, _code_block(notice["summary"])]
         if notice["remedy"] == _AFTER_HANG:
@@ -86,7 +91,7 @@ def slack_message(notice: AlertNotice) -> dict[str, str]:
         parts = [
             title,
             _code_block("\n".join([notice["summary"], f"Remedy: {notice['remedy']}", *others])),
-            f"Deliveries waiting: {notice['waiting']:,}. Since {notice['since_at']}. Run:",
+            f"Deliveries affected: {notice['waiting']:,}. Since {notice['since_at']}. Run:",
             _code_block(notice["command"]),
         ]
     return {"text": "\n".join(parts)}

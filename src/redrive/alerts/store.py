@@ -1,21 +1,25 @@
 """Alerts in the ledger. All functions block.
 
-A notice can name any tenant, so it is stored with its group and not in its job, where a tenant's users could read it.
-A group produces no notice while its previous one is unsent, which keeps notices in order and bounds their backlog.
+A notice can name any tenant, so it is stored in its alert's row and not in its job, where a tenant's users could read
+it. One more row has the tracker. Releases up to 0.8.0 parse every row's ``state``, so that is always an empty group.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from datetime import datetime
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from redrive.alerts import harm
+from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, find_conditions
 from redrive.alerts.notices import AlertNotice
-from redrive.alerts.tracking import AlertGroup, group_incidents
+from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import Policy
+from redrive.domain.units import SECOND
 from redrive.insight.health.records import HealthReport
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
@@ -28,49 +32,109 @@ from redrive.producer.notices import enqueue_notice
 TENANT: Final = ALERT_TENANT
 """The tenant of the notices' jobs."""
 _POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m")
+_TRACKER_ROW: Final = "tracker"
 
 
-class _GroupRow(NamedTuple):
+class _Row(NamedTuple):
     name: str
     state: str
+    notice: str | None
+    tracker: str | None
     unsent_due_at: int | None
-    """When the group's unsent notice is next due. None if there is none."""
+    """When the notice is next due, if it is unsent."""
 
 
-def _read_groups(tx: Tx) -> dict[str, _GroupRow]:
-    return {row.name: row for row in map(_GroupRow._make, tx.rows(sql("alert_groups")))}
+class _StoredAlerts:
+    """The rows as one transaction read them, and the tracker that they contain."""
+
+    def __init__(self, tx: Tx) -> None:
+        self.rows = list(map(_Row._make, tx.rows(sql("alert_groups"))))
+        self.tracker_json = next((row.tracker for row in self.rows if row.tracker), AlertTracker().to_json())
+        self.tracker = AlertTracker.from_json(self.tracker_json)
+        self.latest: dict[str, AlertNotice] = {}
+        """The latest notice of each unresolved alert."""
+        self.unsent: dict[str, int] = {}
+        """When each alert's unsent notice is next due."""
+        self._adopted: list[AlertNotice] = []
+        for row in self.rows:
+            if row.notice and row.unsent_due_at is not None:
+                self.unsent[json.loads(row.notice)["id"]] = row.unsent_due_at
+            if row.notice and row.name in self.tracker.alerts:
+                self.latest[row.name] = json.loads(row.notice)
+            self._adopt_group(row.name, json.loads(row.state))
+
+    def _adopt_group(self, name: str, group: Mapping[str, Any]) -> None:
+        """Take over the unresolved alerts of release 0.8.0 or earlier."""
+        for condition_name, stored in group["conditions"].items():
+            if stored["alert_id"]:
+                key = f"{name}/{condition_name}"
+                self.tracker.conditions.setdefault(key, Condition(key=key, since_at=stored["first_seen_at"], **stored))
+        for alert_id, notice in group["alerts"].items():
+            opened_at = int(datetime.fromisoformat(notice["at"]).timestamp()) * SECOND
+            self.tracker.alerts[alert_id] = Alert(opened_at=opened_at, notified_at=opened_at)
+            self.latest[alert_id] = notice | {"update": 0}
+            self._adopted.append(self.latest[alert_id])
+
+    def save(self, tx: Tx, now: int, *, ledger: Ledger, notices: list[AlertNotice]) -> None:
+        """Store the tracker and enqueue notices, unless another worker or an erasure has changed the rows."""
+        if set(map(tuple, tx.rows(sql("erase_alerts_lock")))) != {row[:3] for row in self.rows}:
+            return
+        params = (_TRACKER_ROW, _empty_group(_TRACKER_ROW), self.tracker.to_json(), self.tracker_json)
+        if not tx.run(sql("alert_tracker_save"), params):
+            return
+        for row in self.rows:
+            if row.name not in (_TRACKER_ROW, *self.tracker.alerts) and row.unsent_due_at is None:
+                tx.run(sql("alert_group_delete"), (row.name,))
+            elif row.state != _empty_group(row.name):
+                tx.run(sql("erase_alert_save"), (row.name, _empty_group(row.name), row.notice))
+        for notice in self._adopted:
+            _save_notice(tx, notice, None)
+        for notice in notices:
+            payload = {"alert": notice["id"], "status": notice["status"]}
+            seq = enqueue_notice(ledger, tx, now, handler=ALERT, tenant=TENANT, payload=payload, policy=_POLICY)
+            _save_notice(tx, notice, seq)
 
 
-def _find_endpoints(ledger: Ledger, report: HealthReport) -> set[str]:
-    """Return the IDs of a report's destinations that customers manage."""
+def _empty_group(name: str) -> str:
+    return json.dumps({"name": name, "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0})
+
+
+def _save_notice(tx: Tx, notice: AlertNotice, seq: int | None) -> None:
+    tx.run(sql("alert_notice_save"), (notice["id"], _empty_group(notice["id"]), json.dumps(notice), seq))
+
+
+def _observe(tx: Tx, tracker: AlertTracker, report: HealthReport) -> Incidents:
+    """Update a tracker from a report, and from the state of the work that its incidents affect."""
     destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
-    if not destinations:
-        return set()
-    return {row[0] for row in ledger.peek_sync(lambda tx: tx.rows(sql("alert_endpoints"), (json.dumps(destinations),)))}
+    rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
+    owned: dict[str, bool] = dict(rows)
+    endpoints = {destination for destination, is_endpoint in owned.items() if is_endpoint}
+    incidents = find_conditions(report, tracker.conditions, endpoints, owned)
+    named = {blocker.delivery for blockers in incidents.values() for blocker in blockers[:MAX_EXAMPLES]}
+    examples = harm.read_examples(tx, list(filter(None, named)))
+    tracker.observe(incidents, examples, report.now_at, complete=report.complete)
+    if ending := tracker.ending(report.now_at, complete=report.complete):
+        examples = harm.read_examples(tx, {delivery for condition in ending for delivery in condition.examples})
+        failed = harm.read_failed_work(tx, min(condition.since_at for condition in ending))
+        tracker.end(examples, failed, report.now_at, complete=report.complete)
+    return incidents
 
 
 def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> None:
-    """Update the groups from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
-    rows, report = ledger.read_sync(lambda tx: (_read_groups(tx), survey(tx, ledger_now(tx, ledger.estimate()))))
-    grouped = group_incidents(report, _find_endpoints(ledger, report))
+    """Update the alerts from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
 
-    def save(tx: Tx, now: int, *, group: AlertGroup, previous: str, notice: AlertNotice | None) -> None:
-        if tx.run(sql("alert_group_save"), (group.name, group.to_json(), previous)) and notice is not None:
-            payload = {"alert": notice["id"], "status": notice["status"]}
-            seq = enqueue_notice(ledger, tx, now, handler=ALERT, tenant=TENANT, payload=payload, policy=_POLICY)
-            tx.run(sql("alert_notice_save"), (group.name, json.dumps(notice), seq))
+    def read(tx: Tx) -> tuple[_StoredAlerts, Incidents, int]:
+        stored, report = _StoredAlerts(tx), survey(tx, ledger_now(tx, ledger.estimate()))
+        return stored, _observe(tx, stored.tracker, report), report.now_at
 
-    for name in sorted(rows.keys() | grouped.keys()):
-        row = rows.get(name) or _GroupRow(name=name, state=AlertGroup(name=name).to_json(), unsent_due_at=None)
-        group, incidents = AlertGroup.from_json(row.state), grouped.get(name, {})
-        group.observe(incidents, report.now_at, complete=report.complete)
-        notice = group.next_notice(incidents, ledger.environment, report.now_at) if row.unsent_due_at is None else None
-        if group.to_json() != row.state:
-            ledger.transact_sync(partial(save, group=group, previous=row.state, notice=notice), "maintenance")
+    stored, incidents, now = ledger.read_sync(read)
+    notices = stored.tracker.due_notices(incidents, stored.latest, stored.unsent, ledger.environment, now)
+    if stored.tracker.to_json() != stored.tracker_json:
+        ledger.transact_sync(partial(stored.save, ledger=ledger, notices=notices), "maintenance")
 
 
 def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
-    """Lease the notices that are due. A replayed job whose group has a newer notice gets an empty payload."""
+    """Lease the notices that are due. A replayed job whose alert has a newer notice gets an empty payload."""
 
     def find_due(tx: Tx) -> list[int]:
         prefer_index_scans(tx, sort=False)
@@ -87,13 +151,8 @@ def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
 
 def schedule_review(ledger: Ledger) -> None:
     """Store when alerts next need a worker, so that a fleet that scales to zero starts one."""
-    rows, stored = ledger.peek_sync(lambda tx: (_read_groups(tx), tx.rows(sql("maintenance_ran"), (ALERT_REVIEW,))))
-    times: list[int] = []
-    for row in rows.values():
-        if row.unsent_due_at is None:
-            times += AlertGroup.from_json(row.state).review_times(ledger.estimate())
-        else:
-            times.append(row.unsent_due_at)
+    alerts, stored = ledger.peek_sync(lambda tx: (_StoredAlerts(tx), tx.rows(sql("maintenance_ran"), (ALERT_REVIEW,))))
+    times = [*alerts.unsent.values(), *alerts.tracker.review_times(alerts.unsent, ledger.estimate())]
     if times and stored != [(min(times),)]:
         set_turn_time(ledger, ALERT_REVIEW, min(times))
     elif stored and not times:

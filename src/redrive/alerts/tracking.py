@@ -1,179 +1,262 @@
-"""The rules for opening and resolving alerts, without I/O.
+"""The rules for opening, updating and resolving alerts, without I/O.
 
-Incidents with the same cause and kind of scope form a group, and groups never delay each other. A group tracks
-conditions: that one incident exists, or that the number of incidents has reached a level. An alert covers the
-conditions that were new when it opened, and resolves when all of them have ended.
+An alert covers the conditions that were new when it opened, and later ones about the same work. It resolves when all
+of them have ended, and a condition ends only when the work that it harmed is settled. All notices share one budget.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
+from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents
+from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, opened_notice, resolved_notice
-from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.units import HOUR, MINUTE, SECOND
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.insight.health.records import WorkBlocker
 
 _OPEN_AFTER_US: Final = 30 * SECOND
 _RESOLVE_AFTER_US: Final = 30 * SECOND
 _RESOLVE_CUSTOMERS_AFTER_US: Final = 5 * MINUTE
 _RESOLVE_UNCONFIRMED_AFTER_US: Final = 15 * MINUTE
+_MAX_HARM_CHECK_INTERVAL_US: Final = 5 * MINUTE
 _FLAP_FACTOR: Final = 4
 _FLAP_WINDOW_US: Final = HOUR
 """A condition that returns within this time must stay away longer, up to this time, before it ends again."""
-_RATE_BURST: Final = 5
-_RATE_INTERVAL_US: Final = 15 * MINUTE
-_MAX_TRACKED: Final = 100
-"""In a group with more incidents than this, only their number is tracked."""
-_LEVELS: Final = {f"at least {count}": count for count in (20, 100, 500, 2500)}
-_ANY: Final = "any"
-_DESTINATIONS: Final = "destinations"
-_TENANT_DESTINATIONS: Final = "tenant destinations"
-"""Destinations that the team registered for tenants. There may be enough of them to hide the default tenant's."""
-_CUSTOMER_DESTINATIONS: Final = "customer destinations"
-_RECEIVER_FAULTS: Final = frozenset(
-    {BlockerCode.FAILING, BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED, BlockerCode.DISABLED}
-)
-"""The stages of one receiver's outage, which count as one incident."""
-_ALWAYS_FOUND: Final = (
-    BlockerCode.NO_WORKER,
-    BlockerCode.HANGING,
-    BlockerCode.UNSERVED,
-    BlockerCode.SEQUENCE_STOPPED,
-    BlockerCode.SECRETS_EXPIRED,
-)
-"""The causes that a survey finds even if it examines only part of the backlog."""
-
-
-def group_incidents(report: HealthReport, endpoints: Container[str] = ()) -> dict[str, dict[str, WorkBlocker]]:
-    """Return a report's incidents by group name and condition key. ``endpoints`` are customers' destinations."""
-    groups: dict[str, dict[str, WorkBlocker]] = {}
-    for blocker in report.blockers:
-        if blocker.severity is not BlockerSeverity.INCIDENT:
-            continue
-        name, key = f"{blocker.code} {blocker.scope}", blocker.id
-        if blocker.code in _RECEIVER_FAULTS and blocker.scope in ("destination", "credential"):
-            if blocker.name in endpoints:
-                name = _CUSTOMER_DESTINATIONS
-            else:
-                name = _DESTINATIONS if blocker.tenant in (None, DEFAULT_TENANT) else _TENANT_DESTINATIONS
-            key = f"{blocker.scope} {blocker.name}"
-        groups.setdefault(name, {}).setdefault(key, blocker)
-    return groups
+_GROWTH_INTERVALS_US: Final = (4 * MINUTE, 50 * MINUTE, 4 * HOUR, DAY)
+"""The times between notices while work keeps dying. The customers' digest skips the first."""
+_REMINDER_AGES_US: Final = (DAY, 3 * DAY, 7 * DAY)
+_BUDGET_WINDOW_US: Final = HOUR + MINUTE
+"""An hour, and the time that a notice may need to arrive."""
+_NEWS_BUDGET: Final = 10
+_FOLLOW_UP_BUDGET: Final = 7
+"""Resolutions and reminders leave the rest of the budget to new incidents."""
+_STORM_NOTICES: Final = 5
+_STORM_INTERVAL_US: Final = 4 * MINUTE
+"""After ``_STORM_NOTICES``, new incidents are collected into one notice until the first is this old."""
 
 
 @dataclass(slots=True, kw_only=True)
-class _Condition:
-    first_seen_at: int
-    resolve_after_us: int
-    missing_since: int | None = None
-    alert_id: str | None = None
+class Alert:
+    """An unresolved alert."""
+
+    opened_at: int
+    notified_at: int
+    is_confirmed: bool = True
+
+
+class _PlannedNotice(NamedTuple):
+    due_at: int
+    alert_id: str | None
+    """None for a new alert."""
+    condition: Condition | None
+    """None for a resolution."""
 
 
 @dataclass(slots=True, kw_only=True)
-class AlertGroup:
-    """The state of one group, which the ledger keeps between surveys."""
+class AlertTracker:
+    """The state that the ledger keeps between surveys. It contains no tenant's name or text."""
 
-    name: str
-    conditions: dict[str, _Condition] = field(default_factory=dict)
+    conditions: dict[str, Condition] = field(default_factory=dict)
     ended: dict[str, tuple[int, int]] = field(default_factory=dict)
     """The end time and ``resolve_after_us`` of each recently ended condition."""
-    alerts: dict[str, AlertNotice] = field(default_factory=dict)
-    """The notice that opened each unresolved alert."""
-    bucket_full_at: int = 0
-    """When the token bucket of the rate limit is full again."""
+    alerts: dict[str, Alert] = field(default_factory=dict)
+    sent: list[tuple[int, str]] = field(default_factory=list)
+    """The time and alert of each notice that counts against the budget, oldest first."""
 
     @classmethod
-    def from_json(cls, text: str) -> AlertGroup:
+    def from_json(cls, text: str) -> AlertTracker:
         """Restore the result of :meth:`to_json`."""
         values = json.loads(text)
-        values["conditions"] = {key: _Condition(**stored) for key, stored in values["conditions"].items()}
+        values["conditions"] = {key: Condition(**stored) for key, stored in values["conditions"].items()}
+        values["alerts"] = {alert_id: Alert(**stored) for alert_id, stored in values["alerts"].items()}
         return cls(**values)
 
     def to_json(self) -> str:
         """Serialize the state. The text stays the same while the same incidents continue."""
         return json.dumps(asdict(self))
 
-    def observe(self, incidents: Mapping[str, WorkBlocker], now: int, *, complete: bool) -> None:
+    def observe(self, incidents: Incidents, examples: Mapping[str, Example], now: int, *, complete: bool) -> None:
         """Update the conditions from a survey, which may have missed incidents unless it is ``complete``."""
         self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _FLAP_WINDOW_US}
-        # Stored times are clamped because a clock repair can set ledger time back.
-        self.bucket_full_at = min(self.bucket_full_at, now + _RATE_BURST * _RATE_INTERVAL_US)
-        present = list(self._present_keys(incidents))
-        for key in present:
+        for alert in self.alerts.values():  # stored times are clamped because a clock repair can set ledger time back
+            alert.notified_at = min(alert.notified_at, now)
+        for key, blockers in incidents.items():
             condition = self.conditions.setdefault(key, self._new_condition(key, now))
-            condition.first_seen_at, condition.missing_since = min(condition.first_seen_at, now), None
-        for key in self.conditions.keys() - present:
-            self._observe_missing(key, now, complete=complete or self.name.startswith(_ALWAYS_FOUND))
+            if condition.is_dead_work:
+                _observe_dead_work(condition, blockers, examples)
+            elif condition.harm_found_at is not None:
+                condition.has_returned, condition.first_seen_at = True, now
+                condition.resolve_after_us = _damped(condition.resolve_after_us)
+            condition.first_seen_at = min(condition.first_seen_at, now)
+            condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
+            condition.missing_since = condition.harm_found_at = None
+            condition.locate(blockers, examples)
+        for key in self.conditions.keys() - incidents.keys():
+            condition = self.conditions[key]
+            condition.missing_since, condition.dead_count = min(condition.missing_since or now, now), 0
+            is_gone = complete or condition.is_always_found or now - condition.missing_since >= _OPEN_AFTER_US
+            if condition.alert_id is None and is_gone:
+                del self.conditions[key]
+        reported = [condition for condition in self.conditions.values() if condition.alert_id]
+        for condition in self._unreported():
+            condition.alert_id = next((other.alert_id for other in reported if condition.repeats(other)), None)
 
-    def next_notice(self, incidents: Mapping[str, WorkBlocker], environment: str, now: int) -> AlertNotice | None:
-        """Open or resolve at most one alert after :meth:`observe`, and return its notice."""
-        if finished := self._finished_alerts():
-            return resolved_notice(self.alerts.pop(finished[0]), now)
-        keys = self._unreported_keys()
-        if not any(self._opens_at(key) <= now for key in keys):
-            return None
-        alert_id = "alr_" + hashlib.sha256(f"{self.name} {now} {min(keys)}".encode()).hexdigest()[:16]
-        for key in keys:
-            self.conditions[key].alert_id = alert_id
-        blockers = [blocker for key, blocker in incidents.items() if key in keys]
-        if not keys <= incidents.keys():  # a level covers the whole group
-            blockers += [blocker for key, blocker in incidents.items() if key not in keys]
-        self.bucket_full_at = max(self.bucket_full_at, now) + _RATE_INTERVAL_US
-        self.alerts[alert_id] = opened_notice(alert_id, blockers, environment, now)
-        return self.alerts[alert_id]
+    def ending(self, now: int, *, complete: bool) -> list[Condition]:
+        """Return the reported conditions that have been missing for long enough to be passed to :meth:`end`."""
+        return [condition for condition in self.conditions.values() if _may_end(condition, now, complete=complete)]
 
-    def review_times(self, now: int) -> Iterator[int]:
-        """Yield the times at which a survey with unchanged results could produce a notice."""
-        yield from map(self._opens_at, self._unreported_keys())
-        if self._finished_alerts():
-            yield now
+    def end(self, examples: Mapping[str, Example], failed: Sequence[FailedWork], now: int, *, complete: bool) -> None:
+        """End the missing conditions whose work is settled."""
+        for condition in self.ending(now, complete=complete):
+            if condition.harm_remains(examples, failed):
+                condition.harm_found_at = now
+            elif condition.alert_id is not None:
+                del self.conditions[condition.key]
+                self.ended[condition.key] = (now, condition.resolve_after_us)
+                self.alerts[condition.alert_id].is_confirmed &= complete or condition.is_always_found
+
+    def due_notices(
+        self,
+        incidents: Incidents,
+        latest: Mapping[str, AlertNotice],
+        unsent: Collection[str],
+        environment: str,
+        now: int,
+    ) -> list[AlertNotice]:
+        """Return the notices to send, given each alert's ``latest`` notice and the alerts whose latest is unsent."""
+        self._expire_budget(unsent, now)
+        notices: dict[str, AlertNotice] = {}
+        while plan := next((plan for plan in self._plan({*unsent, *notices}, now) if plan.due_at <= now), None):
+            alert_id = plan.alert_id or "alr_" + hashlib.sha256(f"{now} {plan}".encode()).hexdigest()[:16]
+            if plan.condition is None:
+                is_confirmed = self.alerts.pop(alert_id).is_confirmed
+                notices[alert_id] = resolved_notice(latest[alert_id], now, is_confirmed=is_confirmed)
+            else:
+                blockers = self._report(alert_id, plan.condition, incidents, now)
+                update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
+                notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update)
+            self.sent.append((now, alert_id))
+        return list(notices.values())
+
+    def review_times(self, unsent: Container[str], now: int) -> Iterator[int]:
+        """Yield the times at which a survey with unchanged results could produce a notice, except about age."""
+        yield from (plan.due_at for plan in self._plan(unsent, now))
         for condition in self.conditions.values():
-            if condition.alert_id is not None and condition.missing_since is not None:
+            if condition.alert_id and condition.missing_since is not None and condition.harm_found_at is None:
                 ends_at = condition.missing_since + condition.resolve_after_us
                 yield ends_at if ends_at > now else condition.missing_since + _RESOLVE_UNCONFIRMED_AFTER_US
 
-    def _present_keys(self, incidents: Mapping[str, WorkBlocker]) -> Iterator[str]:
-        if self.name != _CUSTOMER_DESTINATIONS:
-            yield from (key for key in incidents if len(incidents) <= _MAX_TRACKED or key in self.conditions)
-        elif incidents:  # some customer's receiver is always failing, so only the number matters
-            yield _ANY
-        for key, count in _LEVELS.items():
-            is_reported = key in self.conditions and self.conditions[key].alert_id is not None
-            if len(incidents) >= (count // 2 if is_reported else count):
-                yield key
-
-    def _new_condition(self, key: str, now: int) -> _Condition:
-        resolve_after_us = _RESOLVE_CUSTOMERS_AFTER_US if key == _ANY else _RESOLVE_AFTER_US
-        if key in self.ended:
-            _, previous_us = self.ended[key]
-            resolve_after_us = min(previous_us * _FLAP_FACTOR, _FLAP_WINDOW_US)
-        return _Condition(first_seen_at=now, resolve_after_us=resolve_after_us)
-
-    def _observe_missing(self, key: str, now: int, *, complete: bool) -> None:
-        condition = self.conditions[key]
-        condition.missing_since = min(condition.missing_since or now, now)
-        missing_us = now - condition.missing_since
-        if condition.alert_id is None:
-            if complete or missing_us >= _OPEN_AFTER_US:
-                del self.conditions[key]
-        elif missing_us >= max(condition.resolve_after_us, 0 if complete else _RESOLVE_UNCONFIRMED_AFTER_US):
-            del self.conditions[key]
-            self.ended[key] = (now, condition.resolve_after_us)
-            self.alerts[condition.alert_id]["confirmed"] &= complete
-
-    def _unreported_keys(self) -> set[str]:
-        return {key for key, item in self.conditions.items() if item.alert_id is None and item.missing_since is None}
-
-    def _finished_alerts(self) -> Sequence[str]:
+    def _plan(self, unsent: Container[str], now: int) -> Iterator[_PlannedNotice]:
+        """Yield the pending notices, the most important first. An alert's notice waits for its previous one."""
+        for condition in self._unreported():
+            alert_id = self._alert_before_death(condition)
+            yield _PlannedNotice(self._news_at(condition), None if alert_id in unsent else alert_id, condition)
+        follow_up_at = self._budget_allows_at(_FOLLOW_UP_BUDGET)
+        for condition in self._present():
+            if condition.alert_id is None or condition.alert_id in unsent:
+                continue
+            alert = self.alerts[condition.alert_id]
+            if condition.has_returned and not condition.is_digest:
+                yield _PlannedNotice(self._news_at(condition), condition.alert_id, condition)
+            elif (reminder_at := _reminder_at(condition, alert, now)) is not None:
+                is_news = condition.has_grown and not condition.reminders
+                allowed_at = self._budget_allows_at(_NEWS_BUDGET) if is_news else follow_up_at
+                yield _PlannedNotice(max(reminder_at, allowed_at), condition.alert_id, condition)
         active = {condition.alert_id for condition in self.conditions.values()}
-        return [alert_id for alert_id in self.alerts if alert_id not in active]
+        for alert_id in self.alerts:
+            if alert_id not in active and alert_id not in unsent:
+                yield _PlannedNotice(max(now, follow_up_at), alert_id, None)
 
-    def _opens_at(self, key: str) -> int:
-        """Return when a condition may open an alert. The rate limit never delays a level."""
-        allowed_at = 0 if key in _LEVELS else self.bucket_full_at - (_RATE_BURST - 1) * _RATE_INTERVAL_US
-        return max(self.conditions[key].first_seen_at + _OPEN_AFTER_US, allowed_at)
+    def _report(self, alert_id: str, first: Condition, incidents: Incidents, now: int) -> list[WorkBlocker]:
+        """Mark a condition and its companions as reported, and return the alert's incidents with the new ones first."""
+        news = {first.key}
+        unreported = self._unreported() if first.alert_id is None else []
+        groups = {first.group, *(condition.group for condition in unreported if condition.overlaps(first))}
+        for condition in unreported:
+            if condition.group in groups or len(self.sent) >= _STORM_NOTICES:
+                condition.alert_id = alert_id
+                news.add(condition.key)
+        self.alerts.setdefault(alert_id, Alert(opened_at=now, notified_at=now)).notified_at = now
+        blockers: dict[str, WorkBlocker] = {}
+        for key in sorted(incidents, key=lambda key: key not in news):
+            if (condition := self.conditions[key]).alert_id == alert_id:
+                condition.reminders += condition.has_grown or (condition.has_returned and condition.is_digest)
+                condition.has_grown = condition.has_returned = False
+                blockers |= {blocker.id: blocker for blocker in incidents[key]}
+        return list(blockers.values())
+
+    def _alert_before_death(self, condition: Condition) -> str | None:
+        """Return the alert that reported a condition's dead work while it was failing or stalled."""
+        earlier = (other for other in self.conditions.values() if other.alert_id and not other.is_dead_work)
+        matching = (other for other in earlier if other.is_digest == condition.is_digest and other.overlaps(condition))
+        return next((other.alert_id for other in matching), None) if condition.is_dead_work else None
+
+    def _news_at(self, condition: Condition) -> int:
+        due_at = max(condition.first_seen_at + _OPEN_AFTER_US, self._budget_allows_at(_NEWS_BUDGET))
+        if len(self.sent) >= _STORM_NOTICES:
+            began_at = condition.first_seen_at if condition.has_returned else condition.since_at
+            due_at = max(due_at, min(self.sent[-1][0], began_at) + _STORM_INTERVAL_US)
+        return due_at
+
+    def _budget_allows_at(self, budget: int) -> int:
+        return self.sent[-budget][0] + _BUDGET_WINDOW_US if len(self.sent) >= budget else 0
+
+    def _expire_budget(self, unsent: Collection[str], now: int) -> None:
+        """Forget old notices. An unsent one stays new, so that a receiver is not flooded when it returns."""
+        positions = {alert_id: position for position, (_, alert_id) in enumerate(self.sent) if alert_id in unsent}
+        for alert_id, position in positions.items():
+            self.sent[position] = (now, alert_id)
+        self.sent = sorted((min(at, now), alert_id) for at, alert_id in self.sent if now - at < _BUDGET_WINDOW_US)
+
+    def _new_condition(self, key: str, now: int) -> Condition:
+        resolve_after_us = _RESOLVE_CUSTOMERS_AFTER_US if key == FAILING_ENDPOINTS else _RESOLVE_AFTER_US
+        if key in self.ended:
+            resolve_after_us = _damped(self.ended[key][1])
+        return Condition(key=key, first_seen_at=now, since_at=now, resolve_after_us=resolve_after_us)
+
+    def _present(self) -> list[Condition]:
+        return [condition for condition in self.conditions.values() if condition.missing_since is None]
+
+    def _unreported(self) -> list[Condition]:
+        return [condition for condition in self._present() if condition.alert_id is None]
+
+
+def _damped(resolve_after_us: int) -> int:
+    return min(resolve_after_us * _FLAP_FACTOR, _FLAP_WINDOW_US)
+
+
+def _may_end(condition: Condition, now: int, *, complete: bool) -> bool:
+    if condition.alert_id is None or condition.missing_since is None:
+        return False
+    missing_us = now - condition.missing_since
+    if condition.harm_found_at is not None:
+        # The search is costly, so it is repeated ever less often, and at the same times for all conditions.
+        interval_us = _RESOLVE_AFTER_US if missing_us < HOUR else _MAX_HARM_CHECK_INTERVAL_US
+        return now // interval_us != condition.harm_found_at // interval_us
+    is_certain = complete or condition.is_always_found
+    return missing_us >= max(condition.resolve_after_us, 0 if is_certain else _RESOLVE_UNCONFIRMED_AFTER_US)
+
+
+def _observe_dead_work(condition: Condition, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
+    """Detect new dead letters. Their number alone would miss those that replace recovered ones."""
+    count = sum(blocker.waiting.count for blocker in blockers)
+    named = (examples.get(blocker.delivery or "") for blocker in blockers)
+    died_at = max([condition.last_died_at, *(example.died_at for example in named if example)])
+    if condition.alert_id is not None and (count > condition.dead_count or died_at > condition.last_died_at):
+        condition.has_grown = True
+        are_all_new = min(blocker.since_at for blocker in blockers) > condition.last_died_at
+        if are_all_new or died_at - condition.last_died_at >= _FLAP_WINDOW_US:
+            condition.reminders = 0
+    condition.dead_count, condition.last_died_at = count, died_at
+
+
+def _reminder_at(condition: Condition, alert: Alert, now: int) -> int | None:
+    if condition.has_grown or condition.has_returned:
+        step = min(condition.reminders + condition.is_digest, len(_GROWTH_INTERVALS_US) - 1)
+        return alert.notified_at + _GROWTH_INTERVALS_US[step]
+    times = (alert.opened_at + age_us for age_us in _REMINDER_AGES_US if condition.is_dead_work)
+    return next((at for at in times if alert.notified_at < at <= now), None)

@@ -219,6 +219,17 @@ class RemoteDeadLetters(RemoteService):
         )
         return decode_record(DiscardPreview, response)
 
+    def acknowledge(
+        self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
+    ) -> int:
+        """Mark dead letters as known, so that their alert resolves, and return the number that were not before.
+
+        Raises:
+            Conflict: The selection has changed since the preview passed as ``seen``.
+        """
+        body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
+        return int(self._http.acting_as(actor).post("/dead-letters/acknowledge", body)["acknowledged"])
+
     def approve_discard(
         self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
     ) -> DiscardPreview:

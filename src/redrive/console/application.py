@@ -76,6 +76,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/bulk": bulk.choose,
     "/bulk/retry": bulk.preview_retry,
     "/bulk/cancel": bulk.preview_cancel,
+    "/bulk/acknowledge": bulk.preview_acknowledge,
     "/bulk/discard": bulk.preview_discard,
     "/bulk/export": bulk.preview_export,
     "/deliveries": deliveries.search,
@@ -110,6 +111,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/batches/{id}/cancel": Action(batches.cancel, batches.show, "cancel a batch"),
     "/bulk/retry": Action(bulk.retry, bulk.preview_retry, "retry deliveries"),
     "/bulk/cancel": Action(bulk.cancel, bulk.preview_cancel, "cancel deliveries"),
+    "/bulk/acknowledge": Action(bulk.acknowledge, bulk.preview_acknowledge, "acknowledge dead letters"),
     "/bulk/discard": Action(bulk.discard, bulk.preview_discard, "discard dead letters"),
     "/bulk/discard/approve": Action(bulk.approve_discard, bulk.preview_discard, "approve a discard"),
     "/bulk/export": Action(bulk.export, bulk.preview_export, "export dead letters"),
@@ -167,6 +169,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
         *(delivery.payload, delivery.result, errors.list_error_groups, failures.list_failures),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
         *(bulk.preview_export, bulk.export),
+        *(bulk.preview_acknowledge, bulk.acknowledge),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
         *(
             redrives.list_replays,
@@ -191,7 +194,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
 """Views available to users restricted by event type. The other views aggregate all event types."""
 _PREVIEWS: Final[frozenset[Page]] = frozenset(
     {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.preview_plan, resend.new}
-    | {recover.show_preview, bulk.preview_export}
+    | {recover.show_preview, bulk.preview_export, bulk.preview_acknowledge}
 )
 
 

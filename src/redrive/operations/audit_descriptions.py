@@ -42,6 +42,7 @@ _TEMPLATES: Final = {
     "delivery.cancel_requested": "requested cancellation of {}",
     "deliveries.retried": "requested an early retry of {}",
     "deliveries.cancelled": "cancelled {}",
+    "dead.acknowledged": "acknowledged {}",
     "dead.discard_approved": "approved a discard of dead letters",
     "dead.exported": "exported {} with their payloads",
     "gate.trial_requested": "requested a trial delivery to {}",

@@ -1,4 +1,4 @@
-"""Handling dead letters without a replay: discarding them, correcting a payload, and exporting them."""
+"""Handling dead letters without a replay: acknowledging, discarding, correcting and exporting them."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import export
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.export import ExportPage
@@ -57,7 +57,7 @@ CORRECTED: Final = "corrected"
 _APPROVED: Final = "dead.discard_approved"
 """Action of the audit entry that stores an approval. Its target is the selection's digest."""
 _BATCH_SIZE: Final = 500
-"""Number of dead letters closed per transaction."""
+"""Number of dead letters changed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, Policy], EnqueueRequest | PublishRequest]
 """Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
 
@@ -82,7 +82,7 @@ class DiscardPreview:
 
 
 class DeadLetters:
-    """List, discard, correct or export dead letters. Available as ``app.dead_letters``.
+    """List, acknowledge, discard, correct or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -212,10 +212,52 @@ class DeadLetters:
         check_reason(reason)
         check_label(actor, "actor")
         kind = CONFIRMED if applied else DISCARDED
-        listed_ids = selection.deliveries or ()
-        target = listed_ids[0] if len(listed_ids) == 1 else "dead letters"
         current = self.preview(selection, actor=actor)
         self._check_approval(seen or current, actor)
+
+        def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+            return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
+
+        return self._change(close, selection, current, seen, action=f"dead.{kind}", actor=actor, reason=reason)
+
+    @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
+    def acknowledge(
+        self, selection: Selection, *, reason: str, actor: str = "library", seen: DiscardPreview | None = None
+    ) -> int:
+        """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed.
+
+        Args:
+            selection: Dead letters to acknowledge.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Result of :meth:`preview`. Dead letters created after that preview stay unacknowledged.
+
+        Returns:
+            The number of dead letters that were not acknowledged before.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+
+        def mark(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+            return tx.run(sql("letters_acknowledge"), (int_array(tx, numbers), now))
+
+        current = self.preview(selection, actor=actor)
+        return self._change(mark, selection, current, seen, action="dead.acknowledged", actor=actor, reason=reason)
+
+    def _change(
+        self,
+        change: Callable[[Tx, int, Sequence[int]], int],
+        selection: Selection,
+        current: DiscardPreview,
+        seen: DiscardPreview | None,
+        *,
+        action: str,
+        actor: str,
+        reason: str,
+    ) -> int:
+        """Apply ``change(tx, now, numbers)`` to the dead letters of both previews, in audited batches."""
+        listed_ids = selection.deliveries or ()
+        target = listed_ids[0] if len(listed_ids) == 1 else "dead letters"
         # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
         dead_letters = set(zip(current.numbers, current.deliveries, strict=True))
         if seen is not None:
@@ -228,21 +270,21 @@ class DeadLetters:
             }
         sorted_numbers = sorted(number for number, _ in dead_letters)
 
-        def close(tx: Tx, now: int, part: Sequence[int]) -> int:
+        def change_batch(tx: Tx, now: int, part: Sequence[int]) -> int:
             unchanged = [
                 row
                 for row in lock_dead_letters(tx, part)
                 if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
             ]
-            count = close_dead_letters(tx, [row.letter for row in unchanged], (kind, now, None, str(actor), reason))
+            count = change(tx, now, [row.letter for row in unchanged])
             if count:
                 after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
                 tenant = tenant_of_deliveries(tx, (row.seq for row in unchanged))
-                append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after, tenant=tenant)
+                append_audit(tx, now, actor, action, target, reason, None, after, tenant=tenant)
             return count
 
         batches = (sorted_numbers[first : first + _BATCH_SIZE] for first in range(0, len(sorted_numbers), _BATCH_SIZE))
-        return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in batches)
+        return sum(self._ledger.transact_sync(partial(change_batch, part=part), "operator") for part in batches)
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def correct(

@@ -1,4 +1,4 @@
-"""Routes for listing, exporting, discarding and correcting dead letters."""
+"""Routes for listing, exporting, acknowledging, discarding and correcting dead letters."""
 
 from __future__ import annotations
 
@@ -161,14 +161,41 @@ class DiscardResponse:
 def discard_dead_letters(caller: Caller, given: DiscardRequest) -> DiscardResponse:
     """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
     requested_selection = selection(caller, given)
-    dead_letters = caller.app.dead_letters
-    preview = dead_letters.preview(requested_selection, actor=caller.actor)
-    if given.digest is not None and given.digest != preview.digest:
-        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
-    closed_count = dead_letters.discard(
+    preview = _unchanged_preview(caller, requested_selection, given.digest)
+    closed_count = caller.app.dead_letters.discard(
         requested_selection, reason=given.reason, actor=caller.actor, applied=given.applied, seen=preview
     )
     return DiscardResponse(closed_count)
+
+
+def _unchanged_preview(caller: Caller, selected: Selection, digest: str | None) -> DiscardPreview:
+    preview = caller.app.dead_letters.preview(selected, actor=caller.actor)
+    if digest is not None and digest != preview.digest:
+        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
+    return preview
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AcknowledgeRequest(DeadLetterFilterParams):
+    """A request to acknowledge dead letters."""
+
+    reason: Reason
+    digest: Annotated[str | None, field_doc("A discard preview's digest. Returns 409 if the selection differs.")] = None
+
+
+@dataclass(frozen=True, slots=True)
+class AcknowledgeResponse:
+    """The result of acknowledging dead letters."""
+
+    acknowledged: int
+
+
+def acknowledge_dead_letters(caller: Caller, given: AcknowledgeRequest) -> AcknowledgeResponse:
+    """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed."""
+    selected = selection(caller, given)
+    preview = _unchanged_preview(caller, selected, given.digest)
+    count = caller.app.dead_letters.acknowledge(selected, reason=given.reason, actor=caller.actor, seen=preview)
+    return AcknowledgeResponse(count)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -210,6 +237,7 @@ ROUTES: Final = (
     service_route("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
     service_route("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
     service_route("POST", "/dead-letters/export", export_dead_letters, DeadLetters.export_page),
+    service_route("POST", "/dead-letters/acknowledge", acknowledge_dead_letters, DeadLetters.acknowledge),
     service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
     service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
     service_route("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),

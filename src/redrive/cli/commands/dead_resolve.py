@@ -1,4 +1,4 @@
-"""``correct`` and ``dead discard``: close dead letters without replaying them."""
+"""``correct``, ``dead discard`` and ``dead acknowledge``: settle dead letters without replaying them."""
 
 from __future__ import annotations
 
@@ -56,16 +56,20 @@ def register(app: typer.Typer) -> None:
     command(app, "correct", settings=("actor", "tenant"))(correct)
 
 
-def _preview_discard(
-    session: CliSession, options: dict[str, Any], deliveries: list[str] | None
+def _preview_selection(
+    session: CliSession,
+    options: dict[str, Any],
+    deliveries: list[str] | None,
+    verb: str = "discard",
+    example: str = "cancel --dead",
 ) -> tuple[Selection, DiscardPreview]:
-    """Select the dead letters to discard. List them by destination and error."""
+    """Select dead letters, and list them by destination and error."""
     selected = build_selection(
         session,
         {**options, "doubts_settled": False, "generations": None},
         deliveries,
-        what="discard",
-        example="cancel --dead dlv_... --reason 'test data'",
+        what=verb,
+        example=f"{example} dlv_... --reason 'test data'",
     )
     preview = session.backend().dead_letters.preview(selected, actor=session.actor)
     if session.out.is_table:
@@ -98,6 +102,41 @@ def _checked_reason(reason: str | None, *, dry_run: bool) -> str:
     return reason or PLACEHOLDER_REASON
 
 
+def acknowledge(
+    session: CliSession,
+    options: dict[str, Any],
+    reason: Reason = None,
+    deliveries: Ids = None,
+    yes: Yes = False,
+    dry_run: DryRun = False,
+) -> int | None:
+    """Mark dead letters as known, so that their alert resolves.
+
+    They stay open, and can still be recovered. Later dead letters raise a new alert.
+
+    Example: redrive dead acknowledge --handler invoice --reason 'fix ships on Monday'
+    """
+    reason = _checked_reason(reason, dry_run=dry_run)
+    selected, preview = _preview_selection(session, options, deliveries, "acknowledge", "dead acknowledge")
+    count_text, acknowledged = plural(preview.count, "dead letter"), 0
+
+    def mark() -> int:
+        return session.backend().dead_letters.acknowledge(selected, reason=reason, actor=session.actor, seen=preview)
+
+    if dry_run:
+        check_change(mark)
+    elif preview.count:
+        session.out.confirm(f"acknowledge {count_text}?", yes=yes)
+        acknowledged = mark()
+    if not session.out.is_table:
+        session.out.document({"count": preview.count, "acknowledged": acknowledged, "dry_run": dry_run})
+    elif dry_run:
+        session.out.line(f"would acknowledge {count_text}")
+    else:
+        session.out.line(f"acknowledged {count_text}, {acknowledged:,} for the first time")
+    return 0
+
+
 def approve_discard(
     session: CliSession,
     options: dict[str, Any],
@@ -111,7 +150,7 @@ def approve_discard(
     A discard needs approval if it exceeds the approve_discard_over recovery rule.
     """
     reason = _checked_reason(reason, dry_run=dry_run)
-    selected, preview = _preview_discard(session, options, deliveries)
+    selected, preview = _preview_selection(session, options, deliveries)
     count_text = plural(preview.count, "dead letter")
 
     def approve() -> DiscardPreview:
@@ -148,7 +187,7 @@ def discard(
     Example: redrive cancel --dead --destination staging --reason 'test data'
     """
     reason = _checked_reason(reason, dry_run=dry_run)
-    selected, preview = _preview_discard(session, options, deliveries)
+    selected, preview = _preview_selection(session, options, deliveries)
     output, closed_count, applied = session.out, 0, resolved is Resolution.APPLIED
 
     def close() -> int:
@@ -258,6 +297,7 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
 
 
 group = dead.group
+command(group, "acknowledge", settings=("actor",), options=SELECTION)(acknowledge)
 command(group, "discard", settings=("actor",), options=SELECTION)(discard)
 command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
 register(group)

@@ -1,4 +1,4 @@
-"""Previews and confirmations for retrying, cancelling, discarding or exporting the deliveries selected in the list."""
+"""Previews and confirmations for the actions on the deliveries selected in the list."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ _PREVIEW_PATHS: Final = {
     "retry": "/bulk/retry",
     "cancel": "/bulk/cancel",
     "discard": "/bulk/discard",
+    "acknowledge": "/bulk/acknowledge",
     "export": "/bulk/export",
     "replay": "/redrives/new",
 }
@@ -50,7 +51,7 @@ def choose(visit: UserContext) -> Response:
         for bound, narrower in (("since", max), ("until", min)):
             if time := query.pop(bound, None):
                 query[f"accepted_{bound}"] = narrower(time, query.get(f"accepted_{bound}", time))
-    if action == "discard":  # an approver must see the same dead letters, even if more arrive
+    if action in ("discard", "acknowledge"):  # the previewed dead letters must stay the same, even if more arrive
         query.setdefault("until", format_iso(visit.now + 1))
     elif action == "recover":  # a recovery needs a filter
         query = query or {"until": format_iso(visit.now + 1)}
@@ -202,6 +203,15 @@ def _selected_dead_letters(visit: UserContext) -> Selection:
 
 def preview_discard(visit: UserContext) -> Response:
     """Preview a discard, with its approval if it needs one."""
+    return _preview_dead_letters(visit, "discard")
+
+
+def preview_acknowledge(visit: UserContext) -> Response:
+    """Preview an acknowledgement."""
+    return _preview_dead_letters(visit, "acknowledge")
+
+
+def _preview_dead_letters(visit: UserContext, action: str) -> Response:
     selection = _selected_dead_letters(visit)
 
     def load() -> dict[str, Any]:
@@ -219,7 +229,7 @@ def preview_discard(visit: UserContext) -> Response:
     queries = BoundedQueries(visit.app.ledger, visit.actor)
     return _render_preview(
         visit,
-        "discard",
+        action,
         load,
         lambda: queries.count(replace(selection.filter, ambiguous=None)).count > MAX_INLINE_DELIVERIES,
     )
@@ -241,6 +251,13 @@ def discard(visit: UserContext) -> Response:
     reason, applied = visit.form.get("reason", ""), "applied" in visit.form
     count = visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=applied, seen=preview)
     return _redirect_to_list(visit, "dead", discarded=count)
+
+
+def acknowledge(visit: UserContext) -> Response:
+    """Acknowledge the previewed dead letters."""
+    selection, preview = _require_unchanged_selection(visit)
+    visit.app.dead_letters.acknowledge(selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=preview)
+    return _redirect_to_list(visit, "dead", acknowledged=preview.count)
 
 
 def approve_discard(visit: UserContext) -> Response:

@@ -46,7 +46,7 @@ _DISPOSITIONS: Final = {
 }
 _ACTIONS: Final = {
     "all": {"recover": "Recover", "cancel": "Cancel unfinished", "discard": "Cancel dead letters"},
-    "dead": {"recover": "Recover", "discard": "Cancel", "export": "Export"},
+    "dead": {"recover": "Recover", "acknowledge": "Acknowledge", "discard": "Cancel", "export": "Export"},
     "waiting": {"recover": "Recover", "cancel": "Cancel"},
     **{state: {"cancel": "Cancel"} for state in ("due", "held", "running")},
 }
@@ -56,6 +56,7 @@ _RESULT_MESSAGES: Final = {
     "blocked": "{:,} skipped as paused, held, dead-lettered or waiting for Retry-After.",
     "cancelled": "{:,} cancelled.",
     "cancelling": "{:,} running will be cancelled unless the attempt succeeds.",
+    "acknowledged": "{:,} acknowledged.",
     "discarded": "{:,} discarded.",
 }
 """Messages for the counts that a bulk action adds to the URL when it returns to the list."""

@@ -97,6 +97,7 @@ def show(visit: UserContext) -> Response:
 def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
     """Return the most severe problem, unless the table of failure groups presents it."""
     problems = summary.health.problems if summary.health and summary.cause is not OverallStatus.EMPTY else []
+    problems = [blocker for blocker in problems if blocker.code is not BlockerCode.DEAD_LETTERS]
     return problems[0] if problems and not problems[0].code.is_failure else None
 
 

@@ -1,20 +1,24 @@
--- Alerts: the state of each group of incidents, and the jobs that send their notices.
+-- Alerts: their state, the work that keeps them open, and the jobs that send their notices.
 
 -- name: alert_groups
--- Each group, with the time at which its notice's job is due or loses its lease, unless that job has finished.
-SELECT g.name, g.state,
+-- Each row, with the time at which its notice's job is due or loses its lease, unless that job has finished.
+SELECT g.name, g.state, g.notice, g.tracker,
        (SELECT coalesce(s.leased_until, s.available_at) FROM {schema}.delivery_state s
         WHERE s.seq = g.notice_seq AND s.disposition + 0 <= 1 AND s.hold + 0 = 0)
 FROM {schema}.alert_group g
 
--- name: alert_group_save
--- Store a group's state, unless another worker has changed it. $1 name $2 state $3 previous state
-INSERT INTO {schema}.alert_group AS g (name, state) VALUES ($1::text, $2::text)
-ON CONFLICT (name) DO UPDATE SET state = excluded.state WHERE g.state = $3::text
+-- name: alert_tracker_save
+-- Store the tracker, unless another worker has changed it. $1 name $2 state $3 tracker $4 previous tracker
+INSERT INTO {schema}.alert_group AS g (name, state, tracker) VALUES ($1::text, $2::text, $3::text)
+ON CONFLICT (name) DO UPDATE SET tracker = excluded.tracker WHERE g.tracker = $4::text
 
 -- name: alert_notice_save
--- $1 name $2 notice $3 seq
-UPDATE {schema}.alert_group SET notice = $2::text, notice_seq = $3::bigint WHERE name = $1::text
+-- $1 name $2 state $3 notice $4 seq
+INSERT INTO {schema}.alert_group (name, state, notice, notice_seq) VALUES ($1::text, $2::text, $3::text, $4::bigint)
+ON CONFLICT (name) DO UPDATE SET notice = excluded.notice, notice_seq = excluded.notice_seq
+
+-- name: alert_group_delete
+DELETE FROM {schema}.alert_group WHERE name = $1::text
 
 -- name: alert_notices
 SELECT notice_seq, notice FROM {schema}.alert_group WHERE notice_seq IS NOT NULL
@@ -34,6 +38,39 @@ SET disposition = 1, attempt = attempt + 1, fence = fence + 1, leased_by = $3::i
 WHERE seq = $1::bigint AND disposition + 0 = 0 AND hold + 0 = 0 AND available_at <= $2::bigint AND deadline_at > $2::bigint
 RETURNING (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = $1::bigint)
 
--- name: alert_endpoints
--- The customers' endpoints among some destinations. $1 JSON object whose keys are the destination IDs
-SELECT destination_id FROM {schema}.managed_endpoint WHERE destination_id IN (SELECT key FROM json_each($1::text::json))
+-- name: alert_destinations
+-- Those of some destinations that belong to a tenant, and whether they are endpoints. $1 JSON object with IDs as keys
+SELECT destination_id, destination_id IN (SELECT destination_id FROM {schema}.managed_endpoint)
+FROM {schema}.destination WHERE tenant <> '' AND destination_id IN (SELECT key FROM json_each($1::text::json))
+
+-- name: alert_examples
+-- $1 seqs
+SELECT d.delivery_id, d.handler, d.destination, d.tenant,
+       EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination),
+       s.disposition <= 1, s.last_category IS NOT NULL,
+       (SELECT l.died_at FROM {schema}.dead_letter l
+        WHERE l.seq = s.seq AND l.state || '' = 'open' AND l.acknowledged_at IS NULL LIMIT 1)
+FROM {schema}.delivery_state s JOIN {schema}.delivery d ON d.seq = s.seq
+WHERE s.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+
+-- name: alert_failed_work
+-- The unacknowledged dead letters, and the unfinished deliveries that have failed or been dead. Flag 128 marks a snooze.
+-- $1 earliest failure $2 the reason that an endpoint records when its customer disables it $3 ignored handler
+WITH unfinished AS MATERIALIZED (
+  SELECT seq, generation FROM {schema}.delivery_state
+  WHERE disposition <= 1 AND (last_category IS NOT NULL OR generation > 0)
+), failed (handler, destination, tenant, generation, due_at, failed_at) AS MATERIALIZED (
+  SELECT d.handler, d.destination, d.tenant, s.generation, d.first_due_at,
+         CASE WHEN s.generation > 0 THEN (SELECT max(l.died_at + 0) FROM {schema}.dead_letter l WHERE l.seq = s.seq)
+              ELSE (SELECT max(a.ended_at + 0) FROM {schema}.attempt a WHERE a.seq = s.seq AND a.flags & 128 = 0) END
+  FROM unfinished s CROSS JOIN {schema}.delivery d WHERE d.seq = s.seq
+  UNION ALL
+  SELECT handler, destination, tenant, generation, CASE WHEN generation = 0 THEN coalesce(first_at, 0) ELSE 0 END, died_at
+  FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL AND died_at >= $1::bigint
+)
+SELECT handler, destination, tenant, destination IN (SELECT destination_id FROM {schema}.managed_endpoint),
+       generation > 0, min(due_at), max(failed_at)
+FROM failed
+WHERE failed_at >= $1::bigint AND handler <> $3::text
+  AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
+GROUP BY handler, destination, tenant, generation > 0

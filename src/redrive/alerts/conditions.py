@@ -1,0 +1,167 @@
+"""The conditions that alerts are about, derived from a health report without I/O.
+
+Incidents with the same cause and kind of scope form a group. A condition is that one incident exists, or that the
+number of a group's incidents has reached a level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from redrive.alerts.harm import ENDPOINTS, Example, FailedWork, scope_id
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.units import MINUTE
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+
+Incidents = Mapping[str, Sequence[WorkBlocker]]
+"""The incidents of each condition that holds, by the key ``GROUP/NAME``."""
+
+MAX_EXAMPLES: Final = 20
+_MAX_TRACKED: Final = 100
+"""In a group with more incidents than this, only their number is tracked."""
+_LEVELS: Final = {f"at least {count}": count for count in (20, 100, 500, 2500)}
+_SAME_START_US: Final = 5 * MINUTE
+_ALL_WORK: Final = scope_id("all", "", None)
+_DESTINATIONS: Final = "destinations"
+_TENANT_DESTINATIONS: Final = "tenant destinations"
+"""Destinations that the team registered for tenants. There may be enough of them to hide the default tenant's."""
+_CUSTOMER_DESTINATIONS: Final = "customer destinations"
+FAILING_ENDPOINTS: Final = f"{_CUSTOMER_DESTINATIONS}/any"
+_DEAD_AT_ENDPOINTS: Final = f"{BlockerCode.DEAD_LETTERS} all"
+_DEAD_OWN_WORK: Final = f"{BlockerCode.DEAD_LETTERS} own"
+"""The dead letters of handlers and of the default tenant's destinations, of which every failure is tracked."""
+_RECEIVER_FAULTS: Final = frozenset(
+    {BlockerCode.FAILING, BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED, BlockerCode.DISABLED}
+)
+"""The stages of one receiver's outage, which count as one incident."""
+_ALWAYS_FOUND: Final = (
+    BlockerCode.NO_WORKER,
+    BlockerCode.HANGING,
+    BlockerCode.UNSERVED,
+    BlockerCode.SEQUENCE_STOPPED,
+    BlockerCode.SECRETS_EXPIRED,
+    BlockerCode.DEAD_LETTERS,
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class Condition:
+    """The stored state of one condition."""
+
+    key: str
+    first_seen_at: int
+    resolve_after_us: int
+    since_at: int
+    """When the harm began."""
+    missing_since: int | None = None
+    harm_found_at: int | None = None
+    """When harmed work was last found although the condition was missing."""
+    alert_id: str | None = None
+    has_returned: bool = False
+    """Whether the condition began anew while its alert was still open."""
+    scopes: list[str] = field(default_factory=list)
+    examples: list[str] = field(default_factory=list)
+    """The IDs of the first and the latest deliveries that the incidents named."""
+    example_scopes: list[str] = field(default_factory=list)
+    dead_count: int = 0
+    last_died_at: int = 0
+    has_grown: bool = False
+    """Whether more work has died since the last notice."""
+    reminders: int = 0
+    """Number of notices in a row that reported growth."""
+
+    @property
+    def group(self) -> str:
+        return self.key.partition("/")[0]
+
+    @property
+    def is_dead_work(self) -> bool:
+        return self.key.startswith(BlockerCode.DEAD_LETTERS)
+
+    @property
+    def is_digest(self) -> bool:
+        """Whether the condition stands for all customers' endpoints."""
+        return self.key == FAILING_ENDPOINTS or self.group == _DEAD_AT_ENDPOINTS
+
+    @property
+    def is_always_found(self) -> bool:
+        """Whether a survey finds the cause even if it examines only part of the backlog."""
+        return self.key.startswith(_ALWAYS_FOUND)
+
+    def locate(self, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
+        """Record which work the condition's incidents affect."""
+        if self.is_digest:
+            self.scopes = [ENDPOINTS]
+            return
+        blockers = blockers[:MAX_EXAMPLES]
+        named = [blocker.delivery for blocker in blockers if blocker.delivery and blocker.delivery in examples]
+        self.scopes = sorted({scope_id(blocker.scope, blocker.name, blocker.tenant) for blocker in blockers})
+        if named:
+            self.examples = list(dict.fromkeys([*self.examples[:1], *named]))
+            self.example_scopes = sorted({scope for delivery in named for scope in examples[delivery].scopes})
+
+    def overlaps(self, other: Condition) -> bool:
+        """Return whether a condition of another group concerns the same work. One about all work stays separate."""
+        if self.group == other.group or _ALL_WORK in (*self.scopes, *other.scopes):
+            return False
+        return any(
+            not {*outer.scopes, *outer.examples}.isdisjoint([*inner.scopes, *inner.examples, *inner.example_scopes])
+            for outer, inner in ((self, other), (other, self))
+        )
+
+    def repeats(self, other: Condition) -> bool:
+        """Return whether this is only another cause of the harm that ``other`` describes."""
+        is_comparable = not any(condition.is_dead_work or condition.is_digest for condition in (self, other))
+        return is_comparable and abs(self.since_at - other.since_at) <= _SAME_START_US and self.overlaps(other)
+
+    def harm_remains(self, examples: Mapping[str, Example], failed: Iterable[FailedWork]) -> bool:
+        """Return whether work is still unsettled that the condition affected before it went missing."""
+        scopes = set(self.scopes)
+        return any(examples[delivery].is_unsettled for delivery in self.examples if delivery in examples) or any(
+            (work.is_replayed or not self.is_dead_work)
+            and work.first_due_at <= (self.missing_since or 0)
+            and work.last_failed_at >= self.since_at
+            for work in failed
+            if not scopes.isdisjoint(work.scopes)
+        )
+
+
+def find_conditions(
+    report: HealthReport, tracked: Mapping[str, Condition], endpoints: Container[str], owned: Container[str]
+) -> Incidents:
+    """Return the conditions that hold. ``owned`` are the destinations of one tenant, including the ``endpoints``."""
+    groups: dict[str, dict[str, WorkBlocker]] = {}
+    for blocker in report.blockers:
+        if blocker.severity is BlockerSeverity.INCIDENT:
+            group, name = _classify(blocker, endpoints, owned)
+            groups.setdefault(group, {}).setdefault(f"{group}/{name}", blocker)
+    incidents: dict[str, Sequence[WorkBlocker]] = {}
+    for group, members in groups.items():
+        if group == _CUSTOMER_DESTINATIONS:  # some customer's receiver is always failing, so only the number matters
+            incidents[FAILING_ENDPOINTS] = list(members.values())
+        else:
+            tracks_all = len(members) <= _MAX_TRACKED or group == _DEAD_OWN_WORK
+            incidents |= {key: [blocker] for key, blocker in members.items() if tracks_all or key in tracked}
+        for level, count in _LEVELS.items():
+            key = f"{group}/{level}"
+            is_reported = key in tracked and tracked[key].alert_id is not None
+            if len(members) >= (count // 2 if is_reported else count) and group != _DEAD_OWN_WORK:
+                incidents[key] = list(members.values())
+    return incidents
+
+
+def _classify(blocker: WorkBlocker, endpoints: Container[str], owned: Container[str]) -> tuple[str, str]:
+    """Return an incident's group, and its name in that group."""
+    is_own_work = blocker.tenant in (None, DEFAULT_TENANT)
+    if blocker.code is BlockerCode.DEAD_LETTERS and blocker.scope != "all" and is_own_work:
+        return _DEAD_OWN_WORK, blocker.id
+    if blocker.code not in _RECEIVER_FAULTS or blocker.scope not in ("destination", "credential"):
+        return f"{blocker.code} {blocker.scope}", blocker.id
+    name = f"{blocker.scope} {blocker.name}"
+    if blocker.name in endpoints:
+        return _CUSTOMER_DESTINATIONS, name
+    if blocker.tenant is not None and blocker.name not in owned:  # one tenant's part of a shared destination
+        name = scope_id(blocker.scope, blocker.name, blocker.tenant)
+    return _DESTINATIONS if is_own_work else _TENANT_DESTINATIONS, name

@@ -1,0 +1,198 @@
+"""Dead work raises an alert, and no alert resolves while the work that it is about is unsettled."""
+
+import asyncio
+import itertools
+import re
+import shlex
+
+import pytest
+from tests.alerts.rig import survey_after
+from tests.support.cli_rig import ok
+from tests.support.duties import run_duties
+from tests.support.reads_support import REFUSED
+
+from redrive import DestinationSettings, Permanent, Policy, Redrive, __version__
+from redrive.domain.delivery import AttemptCompletion
+from redrive.domain.units import SECOND
+from redrive.insight.health import dead_work
+from redrive.ledger.statements import sql
+from redrive.ledger.stats.duties import DutyKind
+from redrive.recovery.preview import Selection
+from redrive.testing import Clock
+from redrive.worker.lanes import Lanes
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-dead-work")]
+sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+DIED, SETTLED = ("opened", "dead_letters"), ("resolved", "dead_letters")
+
+
+class Shop:
+    """An application whose jobs raise ``error``, if it is set."""
+
+    def __init__(self, app, clock):
+        self.app, self.clock, self.notices, self.error = app, clock, [], Permanent
+        self._keys, self._read = itertools.count(), 0
+        app.handler("page")(lambda context, notice: self.notices.append(notice))
+        app.handler("charge", idempotent=True)(self._charge)
+        app.init()
+
+    def _charge(self, context, payload):
+        if self.error:
+            raise self.error("declined")
+
+    def enqueue(self, count=1, **policy):
+        options = {"tenant": "acme", "policy": Policy(**policy)}
+        return [self.app.enqueue("charge", key=next(self._keys), **options).delivery_id for _ in range(count)]
+
+    def run(self, count=0, **policy):
+        ids = self.enqueue(count, **policy)
+        self.app.run(burst=True)
+        return ids
+
+    def claim(self, handler):
+        ledger, routes = self.app.ledger, f'[["{handler}",1]]'
+        [(worker,)] = ledger.transact_sync(
+            lambda tx, now: tx.rows(sql("worker_insert"), ("w", "h", 1, __version__, routes, now, 100, None))
+        )
+        return worker, asyncio.run(ledger.claim(worker, [(handler, 1)], Lanes(0).wants(100), 60 * SECOND)).leases
+
+    def answer_webhooks(self, outcome, *tenants):
+        """Publish an event for each tenant, and record its outcome without sending it."""
+        for tenant in tenants:
+            self.app.publish("order.paid", {}, event_id=next(self._keys), tenant=tenant)
+        worker, leases = self.claim("webhook")
+        completions = [AttemptCompletion.of(lease, outcome, 0.5, 1000) for lease in leases]
+        asyncio.run(self.app.ledger.close_attempts(worker, completions))
+
+    def acknowledge(self, ids=None):
+        return self.app.dead_letters.acknowledge(Selection(deliveries=ids), reason="known")
+
+    def news(self, delay=40):
+        """Let time pass, and return the notices since the last call."""
+        survey_after(self.app, self.clock, 40, delay)
+        notices, self._read = self.notices[self._read :], len(self.notices)
+        return [(notice["status"], notice["code"]) for notice in notices]
+
+
+@pytest.fixture
+def shop(url):
+    clock = Clock()
+    with Redrive(url, clock=clock, alerts="page", secret_keys=["any text of 32 characters or more"]) as app:
+        yield Shop(app, clock)
+
+
+def test_one_dead_letter_alerts_until_it_is_acknowledged_and_again_if_its_replay_dies(shop):
+    shop.run(1)
+    shop.error = None
+    shop.run(5)
+    assert (shop.news(), shop.news("2h")) == ([DIED], [])
+    reports = [shop.app.insight.health(tenant=tenant) for tenant in ("acme", "hooli")]
+    assert [[blocker.severity for blocker in report.blockers] for report in reports] == [["incident"], []]
+    assert (shop.acknowledge(), shop.acknowledge()) == (1, 0)
+    assert shop.news() == [SETTLED]
+    shop.error = Permanent
+    shop.app.recover(handler="charge", reason="fixed")
+    shop.run()
+    assert shop.news() == [DIED]
+    assert shop.app.operations.verify().problems == ()
+
+
+def test_single_attempt_that_loses_its_worker_alerts(shop):
+    shop.enqueue(max_attempts=1)
+    shop.claim("charge")
+    shop.clock.advance(61)
+    asyncio.run(shop.app.ledger.reap(10, [0.5], []))
+    assert shop.news() == [DIED]
+    acknowledge = re.search(r"\(redrive (.*?)\)", shop.notices[0]["remedy"])[1]
+    ok("--ledger", shop.app.url, *shlex.split(acknowledge), "--yes")
+    assert shop.news() == [SETTLED]
+
+
+def test_replay_resolves_the_alert_only_when_all_of_it_has_succeeded(shop):
+    shop.run(3)
+    assert shop.news() == [DIED]
+    shop.error = None
+    shop.app.recover(handler="charge", reason="fixed")
+    for _ in range(3):
+        run_duties(shop.app, DutyKind.REPLAYS)
+        shop.clock.advance(1)
+    assert not shop.app.dead_letters.list()
+    shop.app.pause(handler="charge", reason="checking")
+    assert SETTLED not in shop.news("10m")
+    shop.app.resume(handler="charge", reason="checked")
+    shop.run()
+    assert SETTLED in shop.news()
+
+
+def test_failing_work_keeps_one_alert_through_a_pause_and_its_death(shop):
+    shop.error = KeyError
+    *_, newest = ids = shop.run(6, max_attempts=2, base="1h", cap="1h")
+    assert shop.news() == [("opened", "failing")]
+    shop.app.pause(handler="charge", reason="broken")
+    shop.app.cancel(newest, reason="the alert's example")
+    assert shop.news("2h") == []
+    shop.app.resume(handler="charge", reason="hopeful")
+    shop.run()
+    assert shop.news() == [DIED]
+    shop.acknowledge(ids[1:])
+    assert shop.news("10m") == []
+    shop.app.dead_letters.discard(Selection(deliveries=ids[:1]), reason="obsolete")
+    assert shop.news("10m") == [SETTLED]
+    assert len({notice["id"] for notice in shop.notices}) == 1
+
+
+def test_stalled_work_keeps_its_alert_while_held_and_is_reported_when_it_stalls_again(shop):
+    shop.error = None
+    [job] = shop.enqueue()
+    assert shop.news() == [("opened", "no_worker")]
+    shop.app.operations.pausing.hold(job, reason="checking")
+    assert shop.news("1h") == []
+    shop.app.operations.pausing.release(job, reason="checked")
+    assert shop.news() == [("opened", "no_worker")]
+    shop.run()
+    assert shop.news("5m") == [("resolved", "no_worker")]
+
+
+@sqlite_only
+def test_rare_failure_is_reported_behind_more_dead_letters_than_status_reads(shop, monkeypatch):
+    monkeypatch.setattr(dead_work, "MAX_READ", 2)
+    shop.run(3)
+    assert shop.news() == [DIED]
+    for shop.error, count in ((KeyError, 1), (Permanent, 3)):
+        shop.run(count, max_attempts=1)
+        shop.clock.advance(1)
+    assert shop.news() == [DIED]
+    assert (shop.notices[-1]["waiting"], "KeyError" in shop.notices[-1]["summary"]) == (1, True)
+
+
+@sqlite_only
+def test_death_right_after_an_acknowledgement_is_reported(shop):
+    shop.run(1)
+    assert shop.news() == [DIED]
+    for _ in range(2):
+        shop.acknowledge()
+        shop.run(1)
+        assert shop.news("4m") == [DIED]
+
+
+def test_customers_endpoints_share_a_digest_that_hides_no_other_destination(shop):
+    for tenant in ("acme", "hooli", "globex"):
+        shop.app.endpoints(tenant).create("https://customer.example/hook")
+    shop.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
+    shop.answer_webhooks(REFUSED, "acme", "hooli")
+    assert shop.news() == [DIED]
+    shop.answer_webhooks(REFUSED, "globex", "default")
+    assert (shop.news("10m"), shop.news("45m")) == ([DIED], [DIED])
+    assert [(notice["update"], notice["waiting"]) for notice in shop.notices] == [(0, 2), (0, 1), (1, 3)]
+
+
+@sqlite_only
+def test_dead_notice_raises_no_alert(shop):
+    @shop.app.handler("refuse")
+    def refuse(context, notice):
+        shop.notices.append(notice)
+        raise Permanent("refused")
+
+    shop.app.alerts = "refuse"
+    shop.run(1)
+    assert (shop.news(), shop.news("1h"), len(shop.app.dead_letters.list())) == ([DIED], [], 2)
