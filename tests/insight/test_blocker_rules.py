@@ -169,7 +169,7 @@ def test_stopped_sequence_does_not_recover_when_another_succeeds(world):
     world.wait(2 * DAY)
     (group,) = world.app.failures.list().groups
     assert (group.state, group.blocked, group.can_recover) == ("failing", 17, False)
-    assert severities(world) == {"sequence_stopped": "incident", "dead_letters": "warning"}
+    assert severities(world) == {"sequence_stopped": "incident", "dead_letters": "incident"}
     assert "'a', with 17" in world.app.insight.why(head).text
 
 
@@ -250,7 +250,8 @@ def test_command_for_an_automatically_disabled_destination_keeps_the_order(world
     world.attempt(Outcome(OutcomeKind.PERMANENT, Category.GONE, status=410), 1)
     world.app.destinations.disable(world.endpoint, reason="410")
     world.desk.change("UPDATE @destination SET probe_at = ?", world.desk.now + HOUR)
-    ok(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:], "--yes")
+    blocker = next(blocker for blocker in world.app.insight.health().blockers if blocker.code != "dead_letters")
+    ok(*world.options, *shlex.split(blocker.command)[1:], "--yes")
     world.step_replays()
     world.attempt(OK, 1)
     assert world.app.operations.show(world.deliveries[0]).disposition == "delivered"

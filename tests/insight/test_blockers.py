@@ -196,7 +196,7 @@ def fail_every_request(world):
     world.attempt(BUSY, 6)
 
 
-@case("dead_letters", "warning", 1, None, "missed", clears=False)
+@case("dead_letters", "incident", 1, None, "missed", clears=False)
 def reject_one_event(world):
     world.attempt(OK, 2)
     world.attempt(REFUSED, 1)
@@ -240,7 +240,8 @@ def test_cause_appears_on_every_surface_and_its_command_works(world: World, code
 
     status = run("status", "--fail", *connection)
     headline = status.out.partition("\n")[0]
-    assert (status.code, blocker.summary in headline) == (5, True), status.out
+    summary = "1 open dead letter" if code == "dead_letters" else blocker.summary
+    assert (status.code, summary in headline) == (5, True), status.out
     if not code.is_failure:
         assert blocker.summary in ok("why", *connection).out
         assert blocker.summary in ok("failures", *connection).out

@@ -56,7 +56,7 @@ class BlockerCode(enum.StrEnum):
     FAILING = "failing"
     """Deliveries keep failing with the same cause."""
     DEAD_LETTERS = "dead_letters"
-    """Dead letters are open."""
+    """Dead letters are open. They are incidents until they are acknowledged."""
 
     @property
     def is_failure(self) -> bool:

@@ -27,6 +27,7 @@ from redrive.insight.health.causes import (
     CauseScope,
     gate_of,
 )
+from redrive.insight.health.dead_work import add_dead_letters
 from redrive.insight.health.progress import STALLED_US
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
@@ -61,6 +62,7 @@ def survey_health(
     incidents_only: bool = False,
     ignored_handlers: Collection[str] = (),
     failures: CurrentFailures | None = None,
+    for_alerts: bool = False,
 ) -> HealthReport:
     """Return the ranked blockers.
 
@@ -73,6 +75,7 @@ def survey_health(
         incidents_only: Describe only incidents. The totals still count every blocker.
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
+        for_alerts: Read every unacknowledged dead letter, and report a failure as failing only while work waits.
     """
     tx = with_cached_reads(tx)
     failures = failures or CurrentFailures(tx, now, tenant)
@@ -83,9 +86,9 @@ def survey_health(
     survey.add_hangs()
     survey.add_stalls()
     survey.add_stopped_sequences()
-    is_complete = survey.add_failures(failures)
+    is_complete = survey.add_failures(failures, needs_waiting=for_alerts)
     if within == _EVERYTHING:
-        survey.add_dead_letters()
+        add_dead_letters(survey.blockers, tx, tenant, survey.failure_groups, is_exhaustive=for_alerts)
         survey.add_background_work()
         sources = unsent.find_sources(tx, now)
         if sources.has_event_schedules:
@@ -110,6 +113,7 @@ class _Survey:
         self._ignored_handlers = ignored_handlers
         self._finder = CauseFinder(tx, now, tenant, is_confined=tenant is not None)
         self.blockers = BlockerList(now, self._finder.names)
+        self.failure_groups: tuple[FailureGroup, ...] = ()
         lost = [group for group in self._finder.activity.running if group.condition == WaitCondition.LOST]
         self.groups = list(filter(self._includes, [*self._read_waiting(), *lost, *backlog.awaiting_turn(tx, now)]))
 
@@ -186,10 +190,12 @@ class _Survey:
             example = None if queue.replay else head.delivery  # only its replay can send a reserved dead letter
             self.blockers.add(self._finder.of_sequence(queue, head), queue.behind, example)
 
-    def add_failures(self, failures: CurrentFailures) -> bool:
+    def add_failures(self, failures: CurrentFailures, *, needs_waiting: bool) -> bool:
         """Add the failure groups that need attention, and return whether the whole failed backlog was examined."""
         report = failures.report(_MAX_FAILURE_GROUPS)
+        self.failure_groups = report.groups
         groups = [group for group in report.groups if self._within in _scopes(group)]
+        groups = [group for group in groups if group.waiting or not needs_waiting]
         self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
         for group in groups:
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
@@ -207,7 +213,7 @@ class _Survey:
                 )
                 cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
                 self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example)
-        self._add_failing_destinations(failures, groups)
+        self._add_failing_destinations(failures, groups, needs_waiting)
         return report.complete
 
     def _is_paused(self, group: FailureGroup) -> bool:
@@ -226,12 +232,15 @@ class _Survey:
                         cause._replace(severity=WARNING, since_at=group.first_seen_at), waiting, group.example
                     )
 
-    def _add_failing_destinations(self, failures: CurrentFailures, groups: list[FailureGroup]) -> None:
+    def _add_failing_destinations(
+        self, failures: CurrentFailures, groups: list[FailureGroup], needs_waiting: bool
+    ) -> None:
         """Add each failing webhook destination, including those beyond the listed ``groups``."""
         failing = {
             destination: failed
             for destination, failed in failures.destinations()[0].items()
             if failed.state is FailureState.FAILING
+            and (failed.waiting or not needs_waiting)
             and destination.startswith("dst_")
             and destination not in self._finder.destinations  # that has a cause of its own
         }
@@ -268,13 +277,6 @@ class _Survey:
             )
             waiting = max(failed.waiting, backlogs[destination]) + (group.dead if group else 0)
             self.blockers.add(cause, Count(waiting, more=group is None or group.more), group.example if group else None)
-
-    def add_dead_letters(self) -> None:
-        count, died_at = backlog.count_dead_letters(self._tx, self._tenant)
-        if died_at is not None:
-            scope = CauseScope("all") if self._tenant is None else CauseScope("tenant", self._tenant, self._tenant)
-            describe = partial(wording.dead_letters, count, self._tenant)
-            self.blockers.add(Cause(BlockerCode.DEAD_LETTERS, WARNING, scope, died_at, describe), count)
 
     def add_background_work(self) -> None:
         """Add the started replays and overdue schedules that wait for a worker."""

@@ -20,7 +20,7 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
-from redrive.ledger.records import Count, PauseView, format_whole_seconds
+from redrive.ledger.records import PauseView, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
@@ -302,12 +302,6 @@ def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
         remedy = "they are erased when the pause ends; to keep them, first place holds or extend their sweeps"
         command = f"redrive sweep list {policy}"
     return Wording(summary, _ASK_OPERATOR) if is_confined else Wording(summary, remedy, command)
-
-
-def dead_letters(count: Count, tenant: str | None) -> Wording:
-    summary = f"{count} open dead letter{'' if count == Count(1) else 's'}"
-    option = "" if tenant is None else f" --tenant {shlex.quote(tenant)}"
-    return Wording(summary, "see why", f"redrive failures{option}")
 
 
 # --- limit scopes ------------------------------------------------------------------------------------
