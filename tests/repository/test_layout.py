@@ -14,6 +14,7 @@ OTHER_FOLDERS = {
     "docs",
     "examples",
     "mutants",
+    "outcomes",
     "repository",
     "state_machine",
     "support",

@@ -1,4 +1,4 @@
-"""Chooses the seeds to run. ``TEST_SEEDS=17`` repeats one history, and ``0-999`` runs a thousand on each ledger."""
+"""Chooses the seeds to run. ``TEST_SEEDS=3,17`` repeats two of them, and ``0-999`` runs a thousand on each ledger."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ FULL_SEEDS = range(20)
 def cases(default_seeds: Mapping[str, Collection[int]]) -> list[object]:
     """Return (ledger kind, seed) pairs: each kind's default seeds, and more that are marked ``full``."""
     if selected := os.environ.get("TEST_SEEDS"):
-        first, _, last = selected.partition("-")
-        return [(kind, seed) for kind in default_seeds for seed in range(int(first), int(last or first) + 1)]
+        ranges = [part.partition("-") for part in selected.split(",")]
+        chosen = [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+        return [(kind, seed) for kind in default_seeds for seed in chosen]
     return [
         pytest.param(kind, seed, marks=() if seed in seeds else pytest.mark.full)
         for kind, seeds in default_seeds.items()
