@@ -181,7 +181,7 @@ class Judge:
             return False
         # Once the fault is over, a success of the named work is evidence, even if some retries are still to come.
         has_evidence = any(
-            harm.start <= at < alert.resolved_at
+            min(harm.start, notified_at) <= at < alert.resolved_at
             for flow, times in self.successes.items()
             if flow != BYSTANDER and self._names(notice, flow)
             for at in times

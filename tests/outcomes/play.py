@@ -15,6 +15,7 @@ def main(seed, url):
     logging.getLogger().setLevel(logging.CRITICAL)
     for name in ("asyncio", "redrive.worker", "redrive.alerts"):
         logging.getLogger(name).setLevel(logging.ERROR)
+    logging.getLogger("redrive.repair").setLevel(logging.WARNING)
     clock = SimulatedTime(seed)
     from tests.outcomes.world import World
 

@@ -16,8 +16,10 @@ TENANTS, TYPES = ("acme", "globex", "initech"), ("sync", "mail")
 
 
 class WayIn(NamedTuple):
-    """The documented behaviour of one way to submit work. ``ways.py`` has its driver."""
+    """The documented behaviour of one way to submit work."""
 
+    driver: str
+    """The module and class that submit the work."""
     faults: tuple[str, ...] = FAULTS
     fatal: tuple[str, ...] = ("rejection",)
     """The faults that are not retried."""
@@ -26,11 +28,11 @@ class WayIn(NamedTuple):
 
 
 WAYS = {
-    "task": WayIn(),
-    "django": WayIn(fatal=("errors", "rejection", "throttling", "dropped")),
-    "http": WayIn(),
-    "webhook": WayIn(is_customers=True),
-    "sweep": WayIn(faults=(*FAULTS, "shorter period"), is_sweep=True),
+    "task": WayIn("ways:Tasks"),
+    "django": WayIn("ways:DjangoTasks", fatal=("errors", "rejection", "throttling", "dropped")),
+    "http": WayIn("ways:HttpJobs"),
+    "webhook": WayIn("ways:Webhooks", is_customers=True),
+    "sweep": WayIn("swept_tables:Sweeps", faults=(*FAULTS, "shorter period"), is_sweep=True),
 }
 ROTATION = ("task", "django", "http", "webhook", "sweep", "http")
 """The ways of consecutive seeds. Give the last place to a new way, so that the other seeds keep their scenarios."""
@@ -137,8 +139,9 @@ def _add_traffic(scenario, rng, start, end, every_s=50):
     flows.remove((scenario.way, TENANTS[-1], TYPES[0]))
     if scenario.profile != "storm" and rng.random() < 0.3:
         flows = [flow for flow in flows if flow.type == TYPES[0]]
+    offsets = rng.sample(range(2, 40), 2)  # work that arrives together costs less
     for flow in (*flows, BYSTANDER):
-        for at in range(start + rng.randrange(2, 40), end - 15, every_s):
+        for at in range(start + offsets[flow.tenant == TENANTS[0]], end - 15, every_s):
             scenario.add_jobs(flow, at)
     scenario.end = end
 

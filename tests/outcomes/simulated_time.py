@@ -129,15 +129,16 @@ def ignore_other_processes(ledger):
 
 
 def _poll_less_often():
-    from redrive.ledger.stats.duties import DutyKind
     from redrive.queues import database
     from redrive.worker import duties, hang_monitor, maintenance
 
-    unchanged, create = (DutyKind.STATISTICS, DutyKind.BREAKERS, DutyKind.SCHEDULES), duties.Duty.__init__
+    housekeeping = "TURNS", "BATCHES", "REAPING", "ERASURES", "LIMITS", "TENANT_SCHEDULES", "DISABLING", "ENDPOINTS"
+    shortest_s = dict.fromkeys(housekeeping, 60) | dict.fromkeys(("STATISTICS", "BREAKERS", "SCHEDULES"), 0)
+    create, wait = duties.Duty.__init__, database.DatabaseMechanism.wait
 
     def create_slower(duty, kind, every_s, **options):
-        create(duty, kind, every_s if kind in unchanged else max(every_s, _POLL_S), **options)
+        create(duty, kind, max(every_s, shortest_s.get(kind.name, _POLL_S)), **options)
 
     duties.Duty.__init__ = create_slower
-    database._BLOCKED_POLL_S = maintenance.SIGNAL_INTERVAL_S = 5.0
-    hang_monitor._SAMPLE_S = _POLL_S
+    database.DatabaseMechanism.wait = lambda mechanism, routes, timeout_s: wait(mechanism, routes, _POLL_S)
+    database._BLOCKED_POLL_S = maintenance.SIGNAL_INTERVAL_S = hang_monitor._SAMPLE_S = _POLL_S

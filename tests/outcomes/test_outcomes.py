@@ -2,13 +2,13 @@
 
 import json
 import os
+import subprocess
 import sys
 
 import pytest
 from tests.outcomes.judge import Judge
 from tests.outcomes.scenario import EPOCH_S, generate
 from tests.state_machine.seeds import cases
-from tests.support.services import python
 from tests.support.services.django6 import django6_python
 from tests.support.services.needs import ROOT
 
@@ -25,7 +25,10 @@ def observe(scenario, url):
     interpreter = django6_python() if scenario.way == "django" else sys.executable
     command = [interpreter, "-m", "tests.outcomes.play", str(scenario.seed), url]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
-    process = python.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=900)
+    environment["PYTHONHASHSEED"] = "0"  # which rules out the fork server
+    process = subprocess.run(
+        command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=900, check=False
+    )
     if process.returncode or process.stderr:
         pytest.fail(f"{scenario}\n{process.stderr[-3000:]}", pytrace=False)
     return json.loads(process.stdout)

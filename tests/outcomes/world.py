@@ -6,11 +6,11 @@ import os
 import random
 from collections import defaultdict
 from functools import partial
+from pkgutil import resolve_name
+from urllib.parse import urlsplit
 
-import sqlalchemy as sa
 from tests.outcomes.scenario import WAYS
 from tests.outcomes.simulated_time import ignore_other_processes
-from tests.outcomes.ways import DRIVERS
 
 from redrive import AddressPolicy, Redrive
 from redrive.recovery.preview import Selection
@@ -25,17 +25,17 @@ class World:
         Sender.send = self._send  # no request reaches a socket
         loopback = AddressPolicy.build(["127.0.0.1/32"])
         self.app = (_django_app if scenario.way == "django" else _plain_app)(
-            sa.make_url(url),
+            url,
             clock=clock.unix_us,
             random=random.Random(scenario.seed).random,
             alerts=self.serve("/alerts", self._receive_notice),
             secret_keys=os.urandom(32).hex(),
             address_policy=loopback,
-            endpoint_address_policy=loopback,
-            **DRIVERS[scenario.way].app_options(),
+            **_driver_class(scenario.way).app_options(),
         )
+        self.app.endpoint_address_policy = loopback
         ignore_other_processes(self.app.ledger)
-        self._drivers = {way: DRIVERS[way](self) for way in sorted({flow.way for flow in scenario.flows})}
+        self._drivers = {way: _driver_class(way)(self) for way in sorted({flow.way for flow in scenario.flows})}
 
     def serve(self, path, respond):
         """Register a receiver, and return its URL."""
@@ -99,20 +99,25 @@ class World:
         return Response(204)
 
 
+def _driver_class(way):
+    return resolve_name(f"tests.outcomes.{WAYS[way].driver}")
+
+
 def _plain_app(url, **options):
-    if url.drivername != "sqlite":
-        url = url.update_query_dict({"notify": "off"})  # the listener is a free-running thread
-    return Redrive(url.render_as_string(hide_password=False), **options)
+    if not url.startswith("sqlite"):
+        url += ("&" if "?" in url else "?") + "notify=off"  # the listener is a free-running thread
+    return Redrive(url, **options)
 
 
 def _django_app(url, **options):
     import django
     from django.conf import settings
 
-    is_sqlite = url.drivername == "sqlite"
+    url = urlsplit(url)
+    is_sqlite = url.scheme == "sqlite"
     database = {
-        "NAME": url.database,
-        "HOST": url.host,
+        "NAME": url.path[1:],
+        "HOST": url.hostname,
         "PORT": url.port,
         "USER": url.username,
         "PASSWORD": url.password,
