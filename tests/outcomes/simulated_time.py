@@ -133,7 +133,7 @@ def _poll_less_often():
     from redrive.worker import duties, hang_monitor, maintenance
 
     housekeeping = "TURNS", "BATCHES", "REAPING", "ERASURES", "LIMITS", "TENANT_SCHEDULES", "DISABLING", "ENDPOINTS"
-    shortest_s = dict.fromkeys(housekeeping, 60) | dict.fromkeys(("STATISTICS", "BREAKERS", "SCHEDULES"), 0)
+    shortest_s = dict.fromkeys(housekeeping, 60) | {"STATISTICS": 0, "BREAKERS": 0, "SCHEDULES": 0, "ALERTS": 7}
     create, wait = duties.Duty.__init__, database.DatabaseMechanism.wait
 
     def create_slower(duty, kind, every_s, **options):
