@@ -16,6 +16,7 @@ from tests.outcomes.scenario import EPOCH_S
 
 _TURN_US = 100
 """The duration of one iteration of the event loop."""
+_MAX_BUSY_TURNS = 10_000
 _REAL_TIMEOUT_S = 120
 _POLL_S = 15
 """The shortest interval of the duties that only poll. At their real intervals, they would use most of the CPU time."""
@@ -26,7 +27,7 @@ class SimulatedTime(selectors.SelectSelector):
 
     def __init__(self, seed):
         super().__init__()
-        self._elapsed_us, self._heartbeats = 0, []
+        self._elapsed_us, self._busy_turns, self._heartbeats = 0, 0, []
         self._job_paused = threading.Semaphore(0)
         time.monotonic = self.now
         time.clock_gettime = lambda clock: self.now() if clock >= 0 else 0.0  # a thread's CPU clock is negative
@@ -48,6 +49,8 @@ class SimulatedTime(selectors.SelectSelector):
         return EPOCH_S * 10**6 + self._elapsed_us
 
     def select(self, timeout=None):
+        self._busy_turns = 0 if timeout else self._busy_turns + 1
+        assert self._busy_turns < _MAX_BUSY_TURNS, f"the worker is in a busy loop at {self.now():.0f} s"
         self._elapsed_us += max(_TURN_US, math.ceil(timeout * 1e6))
         return []
 
