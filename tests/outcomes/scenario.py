@@ -159,7 +159,8 @@ def _add_fault(scenario, victims, flow, kind, start, duration_s, *, backlog, ret
 def _incident(scenario, rng, flow, victims, kind):
     """One fault, to which the operator may respond once its notice is overdue."""
     duration_s = rng.choice([5, 45, 150, 330, 420, math.inf, math.inf])
-    options = {"backlog": rng.choice([1, 5, 26, 150]), "retry_after_s": rng.choice([None, 30, HOUR, HOUR])}
+    largest = 600 if (flow.way, kind) == ("http", "errors") else 150  # enough to get all of a circuit breaker's probes
+    options = {"backlog": rng.choice([1, 5, 26, largest]), "retry_after_s": rng.choice([None, 30, HOUR, HOUR])}
     _add_fault(scenario, victims, flow, kind, FAULT_AT, duration_s, **options)
     at, scope = FAULT_AT + 360, rng.choice(["tenant", "type"])
     responses = [], ["pause"], ["pause", "resume"], ["recover"], ["cancel"], ["acknowledge"], ["acknowledge", "recover"]
