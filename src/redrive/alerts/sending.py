@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from redrive.alerts.notices import slack_message
 from redrive.alerts.store import lease_notices
@@ -22,6 +22,7 @@ from redrive.domain.ports import LeaseGuard
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.alert_leases import LEASE_HOLDER
 from redrive.process.threads import to_daemon_thread
+from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.sender import HttpEndpoint, Request, Sender, Timeouts
 from redrive.worker.jobs import JobHandler
@@ -37,14 +38,54 @@ _SUPERSEDED: Final = Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO)
 _log = logging.getLogger("redrive.alerts")
 
 
+class NoticeResponse(NamedTuple):
+    """The outcome of sending a notice, and a URL's response body, which may quote the URL."""
+
+    outcome: Outcome
+    body: bytes = b""
+
+
+def describe_outcome(category: str, status: int | None) -> str:
+    """Describe an attempt without revealing the URL: ``HTTP 400`` or ``dns``."""
+    return f"HTTP {status}" if status else category
+
+
+class NoticeTransport:
+    """Passes notices to a handler or URL."""
+
+    def __init__(self, target: JobHandler | AlertWebhook) -> None:
+        self._target = target
+        self._threads: Threads | None = None
+
+    async def send(self, lease: Lease) -> NoticeResponse:
+        """Make one attempt at the notice that is the lease's payload."""
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                if isinstance(self._target, AlertWebhook):
+                    return await _post(self._target, lease)
+                return NoticeResponse(await self._call(copy.copy(self._target), lease) or TIMED_OUT)
+        except TimeoutError:
+            return NoticeResponse(TIMED_OUT)
+
+    def close(self) -> None:
+        """Release the handler's threads."""
+        threads, self._threads = self._threads, None
+        if threads is not None:
+            threads.close()
+
+    async def _call(self, handler: JobHandler, lease: Lease) -> Outcome | None:
+        threads = self._threads = self._threads or Threads(_CONCURRENCY, "redrive-alerts")
+        handler.decoders, handler._threads, handler._stopped = Decoders(), lambda: threads, lambda lease: False
+        return await handler.execute(lease._replace(handler=handler.name), _FixedLease())
+
+
 class NoticeSender:
     """Runs the notices' jobs and records their outcomes. ``random`` returns a float in [0, 1) for retry jitter."""
 
     def __init__(self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float]) -> None:
         self._ledger = ledger
-        self._target = target
+        self._transport = NoticeTransport(target)
         self._random = random
-        self._threads: Threads | None = None
 
     async def send_due(self) -> bool:
         """Make one attempt at the notices that are due, and return whether any succeeded."""
@@ -53,19 +94,13 @@ class NoticeSender:
 
     def close(self) -> None:
         """Release the handler's threads. The sender can be used again afterwards."""
-        threads, self._threads = self._threads, None
-        if threads is not None:
-            threads.close()
+        self._transport.close()
 
     async def _attempt(self, lease: Lease) -> bool:
         started_at = time.monotonic()
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                outcome = await self._send(lease) or TIMED_OUT
-        except TimeoutError:
-            outcome = TIMED_OUT
+        outcome = (await self._transport.send(lease)).outcome if lease.payload else _SUPERSEDED
         if outcome.kind not in SUCCESS:
-            cause = f"HTTP {outcome.status}" if outcome.status else outcome.category.value
+            cause = describe_outcome(outcome.category.value, outcome.status)
             _log.warning("%s: could not send an alert notice: %s", to_text("dlv", lease.delivery_id), cause)
         if not outcome.flags & Flag.CLOSED_IN_HANDLER:
             outcome = replace(outcome, message=None, result=None)  # they may quote the notice
@@ -74,16 +109,6 @@ class NoticeSender:
             while await self._ledger.close_attempts(LEASE_HOLDER, [completion]) == [CompletionStatus.LATER]:
                 pass  # the ledger has already waited for the row's lock
         return outcome.kind in SUCCESS
-
-    async def _send(self, lease: Lease) -> Outcome | None:
-        if not lease.payload:
-            return _SUPERSEDED
-        if isinstance(self._target, AlertWebhook):
-            return await _post(self._target, lease)
-        threads = self._threads = self._threads or Threads(_CONCURRENCY, "redrive-alerts")
-        handler = copy.copy(self._target)
-        handler.decoders, handler._threads, handler._stopped = Decoders(), lambda: threads, lambda lease: False
-        return await handler.execute(lease._replace(handler=handler.name), _FixedLease())
 
 
 class _FixedLease(LeaseGuard):
@@ -102,7 +127,7 @@ class _FixedLease(LeaseGuard):
         return time.monotonic() < self._ends_at
 
 
-async def _post(webhook: AlertWebhook, lease: Lease) -> Outcome:
+async def _post(webhook: AlertWebhook, lease: Lease) -> NoticeResponse:
     """Post a notice. Every failure is retried, because the operator may still correct the URL or the receiver."""
     url, sender = webhook.url, Sender()
     # The URL is the operator's own configuration, so SSRF protection does not apply.
@@ -115,4 +140,5 @@ async def _post(webhook: AlertWebhook, lease: Lease) -> Outcome:
         await sender.close(grace_s=0.2)
     outcome = OutcomeTable().classify(observation, lease.started_at)
     kind = outcome.kind if outcome.kind in (*SUCCESS, OutcomeKind.UNKNOWN) else OutcomeKind.RETRYABLE
-    return Outcome(kind, outcome.category, status=outcome.status, retry_after_us=outcome.retry_after_us)
+    outcome = Outcome(kind, outcome.category, status=outcome.status, retry_after_us=outcome.retry_after_us)
+    return NoticeResponse(outcome, observation.body if isinstance(observation, Response) else b"")

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final
+from urllib.parse import unquote
 
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import check_slug
@@ -27,6 +29,13 @@ class AlertWebhook:
 
     def __str__(self) -> str:
         return "Slack URL (hidden)" if self.is_slack else "webhook URL (hidden)"
+
+    def redact(self, text: str) -> str:
+        """Hide each word of the URL in a response. Error pages quote the URL, with any escaping of its punctuation."""
+        address = f"{self.url.host_header.decode()}{self.url.target.decode()}"
+        words = sorted(re.findall(r"[^\W_]+", f"{address} {unquote(address)}"), key=len, reverse=True)
+        patterns = (word if len(word) > 3 else rf"(?<![^\W_]){word}(?![^\W_])" for word in words)
+        return re.sub("|".join(patterns), "***", text, flags=re.IGNORECASE)
 
 
 AlertTarget = str | AlertWebhook | SecretRef

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from redrive.config.alert_target import resolve_alert_target
+from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError, RedriveError
@@ -34,6 +34,7 @@ from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.duties import IDLE, Duty, FunctionDuty
+from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 from redrive.worker.middleware import with_middleware
 from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S
@@ -149,9 +150,13 @@ def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
         return None
     from redrive.alerts.duty import AlertDuty
 
-    target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
-    receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
-    return partial(AlertDuty, app.ledger, receiver, app.random)
+    return partial(AlertDuty, app.ledger, alert_receiver(app, app.alerts), app.random)
+
+
+def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | AlertWebhook:
+    """Return the URL that receives notices, or the handler with the application's middleware."""
+    target, middleware = resolve_alert_target(setting, app.job_handlers), app.hooks.registered.job
+    return with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
 
 
 def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:

@@ -46,6 +46,9 @@ ForSubscriber = Annotated[
     bool,
     typer.Option("--for-subscriber", help="With --sql, print only the schema changes, for a logical replica"),
 ]
+TestAlert = Annotated[
+    bool, typer.Option("--test-alert", help="Only send a test notice to the alert receiver, and print its response")
+]
 _MAX_CHECK_WIDTH = 40
 """The widest column of a piped ``redrive check``. Some values, such as the retention periods, are whole sentences."""
 
@@ -255,12 +258,12 @@ def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMig
         session.out.note(f"once every worker runs redrive {__version__}, run: redrive ledger migrate --finish")
 
 
-def check(session: CliSession) -> int | None:
+def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     """Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
-    from redrive.config.alert_target import check_alert_target
+    from redrive.cli.alert_checks import check_alerts, send_test_alert
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
@@ -269,6 +272,8 @@ def check(session: CliSession) -> int | None:
     from redrive.webhooks.secret_checks import check_expiry
     from redrive.webhooks.stored_secrets import check_keys
 
+    if test_alert:
+        return send_test_alert(session)
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
     app = session.app(handlers=has_consumers or isinstance(session.settings.alerts, str))
     try:
@@ -299,8 +304,7 @@ def check(session: CliSession) -> int | None:
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
-    if app.alerts is not None:
-        findings.append(check_alert_target(app.alerts, app.job_handlers))
+    findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:

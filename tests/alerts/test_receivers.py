@@ -1,0 +1,141 @@
+"""Test notices, the report of refused notices, and the manual's recipes."""
+
+import json
+import re
+import shlex
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, report, survey_after
+from tests.support.cli_rig import ok, receiver, run
+from tests.support.engine_support import Receiver
+
+from redrive import Redrive
+from redrive.alerts import duty
+from redrive.testing import Clock
+
+pytestmark = pytest.mark.slow
+RECIPES = Path(__file__).parents[2] / "docs/operate/alert-receivers.md"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def hooks(monkeypatch):
+    with receiver() as hooks:
+        monkeypatch.setenv("REDRIVE_ALERTS", hooks.url(SECRET_PATH))
+        yield hooks
+
+
+@pytest.fixture
+def incidents(monkeypatch):
+    blockers = [replace(blocker("mail"), summary="@everyone " * 3000)]
+    monkeypatch.setattr(duty, "survey_for_alerts", lambda tx, now: report(now, blockers))
+    return blockers
+
+
+def test_test_notice_shows_the_response_but_not_the_url(hooks):
+    ok("init")
+    url = hooks.url(SECRET_PATH)
+    hooks.answers[SECRET_PATH] = 400
+    hooks.bodies[SECRET_PATH] = f"empty message\x1b[2J at {url} {quote(url, safe='')}".encode()
+    for output in ("table", "json"):
+        result = run("check", "--test-alert", "-o", output)
+        assert (result.code, "400" in result.out, "empty message" in result.out) == (1, True, True)
+        assert not re.search("s3cr3t|127.0.0.1|\x1b", result.out + result.err)
+    hooks.answers[SECRET_PATH] = 0
+    assert run("check", "--test-alert").code == 1
+    hooks.answers.clear()
+    assert ok("check", "--test-alert", "-o", "json").json["status"] == 200
+    assert [notice["code"] for notice in received(hooks)] == ["test"] * 4
+    assert not ok("delivery", "list", "-o", "json").json["items"]
+
+
+def test_test_notice_needs_the_setting():
+    assert run("check", "--test-alert", "-o", "json").error["param"] == "alerts"
+
+
+@pytest.mark.parametrize("ending", ["sent", "expired"])
+def test_check_reports_a_refused_notice_until_it_is_sent_or_cancelled(url, hooks, incidents, ending):
+    def check():
+        results = run("check", "--ledger", url, "-o", "json").json["checks"]
+        (result,) = (result for result in results if result["check"] == "alerts")
+        return result
+
+    clock, hooks.answers[SECRET_PATH] = Clock(), 400
+    with create_app(url, clock, alerts=hooks.url(SECRET_PATH)) as app:
+        app.init()
+        survey_after(app, clock, 0, 40)
+        refused = check()
+        assert (refused["state"], "400" in refused["value"], "s3cr3t" in str(refused)) == ("warning", True, False)
+        hooks.answers.clear()
+        if ending == "sent":
+            survey_after(app, clock, 40)
+        else:
+            clock.advance("2d")
+            app.run(burst=True)
+            ok(*shlex.split(check()["advice"].rpartition(": redrive ")[2]), "--yes", "--ledger", url)
+        assert check()["state"] == "ok"
+
+
+def is_discord_message(body):
+    return 0 < len(body["content"]) <= 2000 and body["allowed_mentions"] == {"parse": []}
+
+
+def is_teams_message(body):
+    (attachment,) = body["attachments"]
+    card = attachment["content"]
+    return (
+        (body["type"], attachment["contentType"]) == ("message", "application/vnd.microsoft.card.adaptive")
+        and (card["type"], card["version"]) == ("AdaptiveCard", "1.2")
+        and {(block["type"], block["inlines"][0]["type"]) for block in card["body"]} == {("RichTextBlock", "TextRun")}
+        and len(json.dumps(body)) < 28_000
+    )
+
+
+def is_pagerduty_event(body):
+    payload = body["payload"]
+    return (
+        len(body["routing_key"]) == 32
+        and body["event_action"] in ("trigger", "acknowledge", "resolve")
+        and len(body["dedup_key"]) <= 255
+        and 0 < len(payload["summary"]) <= 1024
+        and payload["source"]
+        and payload["severity"] in ("critical", "error", "warning", "info")
+    )
+
+
+FORMATS = {"discord": is_discord_message, "teams": is_teams_message, "pagerduty": is_pagerduty_event}
+
+
+@pytest.mark.parametrize("service", FORMATS)
+def test_recipe_sends_the_format_that_its_service_documents(service, incidents, monkeypatch):
+    accepted, clock = [], Clock()
+
+    def respond(request, number):
+        if not FORMATS[service](body := json.loads(request.body)):
+            return 400
+        accepted.append(body)
+        return 202
+
+    source = "\n".join(re.findall(r"```python\n(.*?)```", RECIPES.read_text(), re.DOTALL))
+    Path(f"{service}_app.py").write_text(f"import redrive\napp = redrive.Redrive(alerts={service!r})\n{source}")
+    with Receiver(respond) as mock, Redrive(clock=clock, alerts=service) as app:
+        monkeypatch.setenv(f"{service.upper()}_URL", mock.url("/hook"))
+        monkeypatch.setenv("PAGERDUTY_KEY", "k" * 32)
+        monkeypatch.setenv("no_proxy", "*")
+        app.init()
+        ok("check", "--test-alert", "--app", f"{service}_app:app")
+        exec(source, {"app": app})
+        survey_after(app, clock, 0, 40)
+        incidents.clear()
+        survey_after(app, clock, 40, 40)
+    test, opened, resolved = accepted
+    if service == "pagerduty":
+        assert test["dedup_key"] != opened["dedup_key"] == resolved["dedup_key"]
+        assert (opened["event_action"], resolved["event_action"]) == ("trigger", "resolve")
