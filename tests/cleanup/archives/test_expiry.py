@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes, blocked, end_undo_period, run_sweep, upkeep
-from tests.support.cli_rig import until
+from tests.support.cli_rig import ok, until
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
@@ -57,6 +57,19 @@ def test_each_pause_that_covers_a_policy_stops_expiry_until_it_ends(app: Redrive
         upkeep(app)
     assert (remaining(app), blocked(app, "erasure_overdue"), blocked(app, "erasure_overdue", "acme")) == (0, [], [])
     assert [record.args for record in caplog.records if record.name == "redrive.cleanup"] == [(SWEEP, 20)]
+
+
+def test_dry_run_of_resume_lists_the_overdue_archives_that_the_pause_covers(app: Redrive) -> None:
+    scopes = {"--all": "20", "--destination notes": "20", "--tenant acme": "10", "--destination crm --as-is": None}
+    for scope in scopes:
+        ok("pause", *scope.split(), "--reason", "review", "--ledger", app.url)
+    upkeep(app)
+    for scope, count in scopes.items():
+        dry_run = "resume", *scope.split(), "--dry-run", "--ledger", app.url
+        overdue = ok(*dry_run, "-o", "json").json.get("overdue_erasures", [])
+        assert [blocker["name"] for blocker in overdue] == (["notes"] if count else [])
+        assert count is None or count in ok(*dry_run).err
+    assert remaining(app) == 20
 
 
 def test_paused_tenant_keeps_only_its_own_archive(app: Redrive, swept: Swept) -> None:

@@ -17,8 +17,10 @@ from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, verb_context
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import is_id
-from redrive.errors import NotFound
+from redrive.errors import Forbidden, InvalidInput, NotFound
+from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.records import Count
 from redrive.verbs import pauses
 
@@ -118,7 +120,7 @@ def resume(
     time spent paused.
 
     Deliveries that may already have taken effect are retried too. Use --dry-run to count them, so that you can hold
-    them first. Otherwise --reason is required.
+    them first. It also lists the overdue archives that workers would erase. Otherwise --reason is required.
 
     If the scope is not paused, the command asks whether to enable a disabled destination, or else to lift a 429 block
     and close the circuit breaker. With an ID, it resumes a held delivery or a halted replay.
@@ -161,7 +163,7 @@ def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry
     context = verb_context(session)
     if dry_run:
         gate, ambiguous = apply_to_gate(session, options, partial(pauses.count_in_doubt, context))
-        _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
+        _preview_resume(session, gate, ambiguous)
         return 0
     check_reason(reason)
     with session.out.progress("extending deadlines") as progress:
@@ -183,15 +185,43 @@ def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry
     return 0
 
 
+def _preview_resume(session: CliSession, gate: Gate, ambiguous: Count | None) -> None:
+    output, overdue = session.out, _overdue_erasures(session, gate)
+    if not output.is_table:
+        erasures = {"overdue_erasures": [blocker.as_dict() for blocker in overdue]} if overdue else {}
+        output.document({"in_doubt": _count_json(ambiguous), **erasures})
+        return
+    _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
+    for blocker in overdue:
+        output.warn(blocker.summary)
+    if overdue:
+        output.warn(
+            "when you resume, workers permanently erase the overdue archives that no other pause covers; "
+            "to keep them, first place holds or run redrive sweep extend"
+        )
+
+
+def _overdue_erasures(session: CliSession, gate: Gate) -> list[WorkBlocker]:
+    """Return the overdue erasures that a scope's pause covers, as a worker last counted them."""
+    from redrive.insight.health.survey import MAX_BLOCKERS
+
+    if gate.kind is GateKind.CREDENTIAL or (gate.kind is GateKind.HANDLER and gate.name not in SWEEPS):
+        return []
+    tenant = gate.name if gate.kind is GateKind.TENANT else None
+    try:
+        health = session.insight.health(tenant=tenant, limit=MAX_BLOCKERS, actor=session.actor)
+    except (Forbidden, InvalidInput, NotFound):  # the user may not view the whole scope
+        return []
+    overdue = (blocker for blocker in health.blockers if blocker.code is BlockerCode.ERASURE_OVERDUE)
+    return [blocker for blocker in overdue if gate.kind is not GateKind.DESTINATION or blocker.name == gate.name]
+
+
 def _count_json(ambiguous: Count | None) -> dict[str, Any] | None:
     return None if ambiguous is None else ambiguous.as_dict()
 
 
 def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, consequence: str) -> None:
     """Report how many waiting deliveries in the scope could take effect twice."""
-    if not session.out.is_table:
-        session.out.document({"in_doubt": _count_json(ambiguous)})
-        return
     if ambiguous is None:
         session.out.line("the number of waiting deliveries that may already have taken effect is not known")
         return
