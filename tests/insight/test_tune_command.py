@@ -11,7 +11,7 @@ from tests.support.cli_rig import ok, run
 from tests.support.console_rig import console_rig
 from tests.support.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, UNSURE, ledger_location
 
-from redrive import Permanent, Policy, Retry
+from redrive import DestinationSettings, Permanent, Policy, Retry
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -316,3 +316,20 @@ def test_console_retry_chart_for_a_shared_destination_covers_only_the_selected_t
     browser = deployment.browser()
     pages = [browser.get(f"/destinations/mail?tenant={tenant}") for tenant in ("acme", "globex")]
     assert [(page.status_code, 'id="recovery"' in page.text) for page in pages] == [(200, True), (200, False)]
+
+
+@pytest.mark.slow
+def test_budget_of_one_job_type_comes_without_a_command_that_changes_every_type(deployment):
+    settings = DestinationSettings("https://jobs.example/run", ("jobs.**",), policy=QUICK)
+    deployment.app.destinations.add("jobs", settings, internal=True)
+    for _ in range(30):
+        deployment.publish(event_type="jobs.order")
+        for outcome in (BUSY, OK):
+            deployment.desk.pass_time(STEP)
+            (lease,) = deployment.desk.reserve(routes=[("http/jobs.order", 1)])
+            deployment.desk.end(lease, outcome)
+    options = "--ledger", deployment.app.url, "--environment", "test", "--survive", "1h", "-o", "json"
+    (finding,) = ok("tune", "--handler", "http/jobs.order", *options).json["items"]
+    assert (finding["verdict"], finding["change"]["kind"], finding["change"]["text"]) == ("recommended", "none", "")
+    comparison = shlex.split(finding["change"]["instruction"].partition("redrive ")[2])
+    assert [item["handler"] for item in ok(*comparison, *options).json["items"]] == ["http/jobs.order"]

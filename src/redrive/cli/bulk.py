@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -14,7 +14,7 @@ from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.cli.values import read_payload
-from redrive.domain.text import tenants_text
+from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import describe_change
 from redrive.verbs.selection import require_ids_or_filters
@@ -86,6 +86,12 @@ def confirm_and_apply(
     return 5 if reason is not None and result.blocked else 0
 
 
+def show_event_types(session: CliSession, event_types: Collection[str]) -> None:
+    """Print the event types that a preview covers, if it has any."""
+    if text := event_types_text(event_types):
+        session.out.line(text)
+
+
 def _print_preview(session: CliSession, preview: BulkReport) -> None:
     if preview.count:
         names = session.operations.destination_names()
@@ -95,6 +101,7 @@ def _print_preview(session: CliSession, preview: BulkReport) -> None:
         ]
         session.out.table(("DESTINATION", "DELIVERIES"), rows, right=("DELIVERIES",))
         session.out.line(tenants_text(preview.tenants))
+        show_event_types(session, preview.event_types)
     _print_totals(session, preview, "{} would be " + ("retried early" if preview.rate else "cancelled"))
     for text in (*preview.warnings(), *preview.notes()):
         session.out.note(text)

@@ -13,8 +13,8 @@ from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
+from redrive.domain.text import event_types_text, tenants_text
 from redrive.domain.text import plural as plural
-from redrive.domain.text import tenants_text
 from redrive.domain.units import DAY
 from redrive.insight.explanation import describe_failure as describe_failure
 from redrive.insight.situation import HealthLevel
@@ -238,5 +238,6 @@ FUNCTIONS: Final = {
     "dated": shorten_timestamps,
     "plural": plural,
     "said": describe_failure,
+    "event_types_text": event_types_text,
     "tenants_text": tenants_text,
 }

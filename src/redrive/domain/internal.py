@@ -17,6 +17,8 @@ DEFAULT_CONCURRENCY: Final = 10
 """An internal destination's concurrency limit, unless one is configured. Matches a typical database pool."""
 OWN_EVENT_PREFIX: Final = "redrive."
 """Type prefix of redrive's own events. They are not jobs, even if an internal destination subscribes to them."""
+JOB_TYPE_ADVICE: Final = "publish again with a new event ID, either to an internal destination or with another type"
+"""The remedy for an event of a job type that names a tenant's destination, which no backfill can send."""
 
 
 def delivery_handler(owner: str, event_type: str) -> str:

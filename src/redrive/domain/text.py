@@ -16,7 +16,7 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 
-_NAMED_TENANTS: Final = 10
+_MAX_NAMES: Final = 10
 
 
 def as_utf8(data: bytes) -> bytes:
@@ -40,5 +40,15 @@ def plural(count: int, noun: str) -> str:
 
 def tenants_text(tenants: Collection[str]) -> str:
     """Name the tenants that an action affects, for its preview: ``tenants: acme, zenith``. Lists at most ten."""
-    names = ", ".join(islice(tenants, _NAMED_TENANTS))
-    return f"tenant{'s' * (len(tenants) != 1)}: {names}{' and others' * (len(tenants) > _NAMED_TENANTS)}"
+    return _names_text("tenant", tenants)
+
+
+def event_types_text(event_types: Collection[str]) -> str:
+    """Name event types like :func:`tenants_text`. Jobs have an empty type, and give an empty string."""
+    names = list(filter(None, event_types))
+    return _names_text("event type", names) if names else ""
+
+
+def _names_text(noun: str, names: Collection[str]) -> str:
+    listed = ", ".join(islice(names, _MAX_NAMES))
+    return f"{noun}{'s' * (len(names) != 1)}: {listed}{' and others' * (len(names) > _MAX_NAMES)}"

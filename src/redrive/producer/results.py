@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
-from redrive.domain.internal import destination_arguments, release_command
+from redrive.domain.internal import JOB_TYPE_ADVICE, destination_arguments, release_command
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import queue_full_error
 
@@ -115,6 +115,8 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
 
 
 def _unsent_warning(event: EventToInsert, result: PublishResult) -> str | None:
+    if result.is_private and event.destination is not None:
+        return f"{event.event_type} was not sent, because the type is only for jobs; {JOB_TYPE_ADVICE}"
     if result.is_private:
         return (
             f"{event.event_type} was not sent, because the type has been used only for jobs; publish it to an internal "
@@ -122,7 +124,7 @@ def _unsent_warning(event: EventToInsert, result: PublishResult) -> str | None:
         )
     if event.destination is None:
         return None
-    arguments = destination_arguments(event.destination, event.tenant)
+    arguments = f"{destination_arguments(event.destination, event.tenant)} --event-type {event.event_type}"
     return (
         f"{event.event_type} was not sent, because its destination was removed or does not subscribe to it; "
         f"after you subscribe it, run: redrive resend --backfill --destination {arguments}"

@@ -201,7 +201,7 @@ class _BulkRun:
         )
         self._as_of = as_of
         destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
-        tenants, running, last_attempt = Counter[str](), 0, 0
+        tenants, event_types, running, last_attempt = Counter[str](), Counter[str](), 0, 0
         # Reading every attempt is slow, and only informs the decision to retry.
         counts_effects, effects = self._reason is None or self._rate is None, Counter[str]()
         last_due_at = None
@@ -218,6 +218,7 @@ class _BulkRun:
             last_due_at = max(batch.due_times.values(), default=last_due_at)
             if counts_effects and batch.changed:
                 effects += self._ledger.read_sync(partial(_count_effects, rows=batch.changed))
+            event_types.update(row.event_type for row in batch.changed if row.event_type)
             for row in batch.changed:
                 destinations[row.destination] += 1
                 tenants[row.tenant] += 1
@@ -241,6 +242,7 @@ class _BulkRun:
             last_due_at=last_due_at,
             breakers=tuple(sorted(breakers)),
             tenants=dict(tenants.most_common()),
+            event_types=dict(event_types.most_common()),
         )
 
     def _batches(self, as_of: int) -> Iterator[_Batch]:

@@ -56,6 +56,8 @@ class BulkReport(Record):
     """Destinations whose open circuit breaker sends its trial delivery immediately."""
     tenants: Mapping[str, int] = field(default_factory=dict)
     """``count`` by tenant."""
+    event_types: Mapping[str, int] = field(default_factory=dict)
+    """``count`` by event type, without the jobs that have none."""
 
     @property
     def has_effect(self) -> bool:

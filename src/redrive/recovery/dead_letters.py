@@ -79,6 +79,8 @@ class DiscardPreview:
     """``count`` by tenant."""
     deliveries: tuple[str, ...] = field(default=(), repr=False)
     """The delivery ID for each of ``numbers``. The REST API does not return them."""
+    event_types: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """``count`` by event type, without the jobs that have none."""
 
 
 class DeadLetters:
@@ -422,10 +424,11 @@ def _require_created(view: DeliveryView, results: Sequence[EnqueueResult]) -> En
 
 
 def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
-    selection, tenants = restrict_selection(tx, selection, actor), Counter[str]()
+    selection, tenants, event_types = restrict_selection(tx, selection, actor), Counter[str](), Counter[str]()
     numbers_by_seq: dict[int, int] = {}
     digest_entries: list[tuple[str, int, bool]] = []
     for page in selected_pages(tx, selection, actor):
+        event_types.update(dead_letter.event_type for _, dead_letter in page if dead_letter.event_type)
         for seq, dead_letter in page:
             tenants[dead_letter.tenant] += 1
             numbers_by_seq[seq] = dead_letter.number
@@ -449,6 +452,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
         tuple(numbers_by_seq.values()),
         tenants=dict(tenants.most_common()),
         deliveries=delivery_ids,
+        event_types=dict(event_types.most_common()),
     )
 
 

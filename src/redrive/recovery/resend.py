@@ -274,7 +274,7 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
     filters = DeliveryFilter(
         tenant=selection.tenant if target is None or is_internal else target.tenant,
         destination=None if target is None else target.destination_id,
-        handler=None if is_internal else WEBHOOK,  # jobs run again only if their destination or IDs are named
+        handler=None if is_internal or _names_jobs(tx, selection) else WEBHOOK,
         dispositions=(Disposition.DELIVERED, Disposition.NO_OP),
         event_type=selection.event_type,
         event_types=event_types_of(actor),
@@ -296,6 +296,16 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
                 yield _match_from_delivery(view)
         if (after := page.next) is None:
             return
+
+
+def _names_jobs(tx: Tx, selection: Resend) -> bool:
+    """Return whether filters without a destination select HTTP jobs. A resend meant for customers must not run any."""
+    if selection.destination is not None:
+        return False
+    if selection.event_id is not None:
+        return True
+    event_type = selection.event_type
+    return event_type is not None and Subscriptions(tx).is_only_for_jobs(event_type, is_addressed=False)
 
 
 def _resolve_target(tx: Tx, actor: str, name: str, selection: Resend) -> DestinationRow:

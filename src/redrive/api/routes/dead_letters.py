@@ -113,13 +113,14 @@ class DiscardPreviewResponse:
     needs_approval: bool = False
     approver: str | None = None
     tenants: Mapping[str, int] = field(default_factory=dict)
+    event_types: Mapping[str, int] = field(default_factory=dict)
 
 
 def preview_discard(caller: Caller, given: DeadLetterFilterParams) -> DiscardPreviewResponse:
     """Count the dead letters that a discard would close, without changing anything."""
     preview = caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor)
     return DiscardPreviewResponse(
-        preview.count, preview.digest, preview.needs_approval, preview.approver, preview.tenants
+        preview.count, preview.digest, preview.needs_approval, preview.approver, preview.tenants, preview.event_types
     )
 
 
@@ -138,7 +139,12 @@ def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewRes
         dead_letters, reason=given.reason, actor=caller.actor, seen=preview
     )
     return DiscardPreviewResponse(
-        approval.count, approval.digest, approval.needs_approval, approval.approver, approval.tenants
+        approval.count,
+        approval.digest,
+        approval.needs_approval,
+        approval.approver,
+        approval.tenants,
+        approval.event_types,
     )
 
 

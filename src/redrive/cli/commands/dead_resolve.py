@@ -21,8 +21,9 @@ from redrive.domain.effect import EffectVerdict
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
-from redrive.domain.text import tenants_text
+from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, Conflict
+from redrive.process.dry_run import describe_change
 
 if TYPE_CHECKING:
     from redrive.ledger.records import DeliveryView
@@ -79,6 +80,9 @@ def _preview_selection(
             session.out.print_stderr(f"{destination_name}: {plural(count, 'dead letter')} ({category})")
         if preview.tenants:
             session.out.print_stderr(tenants_text(preview.tenants))
+        if preview.event_types:
+            session.out.print_stderr(event_types_text(preview.event_types))
+    describe_change(event_types=dict(preview.event_types))
     return selected, preview
 
 
@@ -164,7 +168,13 @@ def approve_discard(
         preview = approve()
     if not session.out.is_table:
         session.out.document(
-            {"count": preview.count, "digest": preview.digest, "approver": preview.approver, "dry_run": dry_run}
+            {
+                "count": preview.count,
+                "digest": preview.digest,
+                "approver": preview.approver,
+                "dry_run": dry_run,
+                "event_types": dict(preview.event_types),
+            }
         )
     elif dry_run:
         session.out.line(f"would approve discarding {count_text}")
@@ -208,6 +218,7 @@ def discard(
                 "closed": closed_count,
                 "applied": applied,
                 "tenants": dict(preview.tenants),
+                "event_types": dict(preview.event_types),
                 "digest": preview.digest,
                 "needs_approval": preview.needs_approval,
                 "approver": preview.approver,

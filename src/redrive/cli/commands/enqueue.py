@@ -479,12 +479,10 @@ def publish(
         )
     for delivery in publication.deliveries:
         session.out.line(f"  {delivery}")
-    if not publication.deliveries and destination is not None:
-        session.out.note(
-            f"{destination} did not subscribe to {event_type} when it was published, so nothing is sent. "
-            "After you subscribe it, run: redrive resend --backfill "
-            f"--destination {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
-        )
+    if publication.warning:
+        session.out.note(publication.warning)
+    elif not publication.deliveries and destination is not None:
+        session.out.note(f"the event was not sent to {destination} when it was first published. See: redrive status")
     elif not publication.deliveries:
         session.out.note(
             f"no destination of tenant {session.tenant!r} subscribed to {event_type} when it was published, so "

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from redrive.cli.bulk import show_event_types
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.redrive_output import (
     EXCLUSION_LABELS,
@@ -130,6 +131,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         groups, eligible = preview["groups"], preview.get("destinations", ())
         subjects = subject_names(session, groups, eligible, view.selection.get("handler"))
         print_groups(session, groups, subjects, wording.category_header)
+        show_event_types(session, preview.get("event_types", ()))
         show_sample(session, preview["sample"], view.created_at, to=view.target_queue)
     time_range = [
         utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]
@@ -224,6 +226,8 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
     The approval covers only the plan's deliveries, at its rate, until it expires.
     """
     check_reason(reason)
+    if session.out.is_table:
+        show_event_types(session, session.backend().plans.show(redrive).shown.get("event_types", ()))
     view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
     print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive replay start {view.id}")
     return 0

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from redrive.cli.bulk import read_ids
+from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import (
     PACING,
@@ -141,6 +141,7 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
         output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
     if retry.count:
         show_tenants(session, retry.tenants)
+        show_event_types(session, retry.event_types)
     for count, explanation in retry.skips():
         output.note(f"skipped {count:,}: {explanation}")
     for text in (*retry.warnings(), *retry.notes()):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from redrive.cli.bulk import read_ids
+from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.commands.replay_groups import print_groups, subject_names
@@ -301,6 +301,7 @@ def _show_selection(
     if facts:
         session.out.line("; ".join(facts))
     show_tenants(session, preview.tenants)
+    show_event_types(session, preview.event_types)
 
 
 def show_tenants(session: CliSession, tenants: Collection[str]) -> None:

@@ -96,6 +96,8 @@ def resend(
     status = 5 if reason is not None and preview.left_out.keys() - expected_exclusions else 0
     if session.out.is_table:
         show_resend(session, preview.as_dict(), replay_pacing.rate, backfill=backfill)
+        if not (selection.deliveries or selection.destination or selection.event_id):
+            session.out.note("HTTP jobs are included only if you name their destination, event or a job-only type")
         for warning in preview.order_warnings:
             session.out.warn(f"order: {warning}")
         if preview.selected and (include_received or doubts_settled):

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
 from redrive.console import paging
 from redrive.console.charts import StepChart, build_bar_chart, build_duration_chart, build_step_chart
-from redrive.console.failure_table import destination_failures
+from redrive.console.failure_table import FailureRow, FailureTable, destination_failures
 from redrive.console.formatting import (
     capitalize_first,
     clock,
@@ -32,10 +34,12 @@ from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.destination_state import DestinationStatus
+from redrive.insight.failures.records import FailureState
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel
 from redrive.insight.tuning.advice import Advice, advise
@@ -178,6 +182,10 @@ def show(visit: UserContext) -> Response:
     responses, slices = Overview(visit.app.ledger).history(
         health.destination, _WINDOW_US, failing_since_at=failing_since
     )
+    if failing_since is not None and (responses.succeeded_at or 0) > failing_since:
+        health = replace(health, partial=True)  # its failure group may cover only one handler
+    failures = destination_failures(visit, health)
+    failing_types = _failing_job_types(visit, health, failures)
     destination = visit.app.destinations.get(health.destination) if health.tenant is not None else None
     history = History(visit.app.ledger).destination(health.destination, actor=visit.actor)[::-1]
     gate = load_gate(visit, _limit_scope(visit))
@@ -193,7 +201,8 @@ def show(visit: UserContext) -> Response:
         told=visit.pause_ids(health.destination),
         state=f"{health.does.label} {last_test.at if last_test else ''}",
         one=health,
-        failures=destination_failures(visit, health),
+        failures=failures,
+        failing_types=failing_types,
         link=destination_param(health),
         name=visit.destination_label(health.destination),
         headline=_headline(visit, health, test_result),
@@ -216,7 +225,23 @@ def show(visit: UserContext) -> Response:
         done=[_history_row(visit, health, entry) for entry in history[:_HISTORY_ROWS]],
         tested=last_test,
         why=suggest_pause_reason(health),
+        is_partly_failing=failing_since is not None and health.partial and not health.tenant,
     )
+
+
+def _failing_job_types(
+    visit: UserContext, health: DestinationSummary, failures: FailureTable | None
+) -> list[FailureRow]:
+    """Return a row for each failing job type of an internal destination, unless the whole service seems to be down."""
+    if failures is None or health.tenant != NO_OWNER or health.does is not HealthLevel.FAILS:
+        return []
+    rows_by_handler: dict[str, FailureRow] = {}
+    for row in failures.rows:  # the table covers every internal destination
+        if row.group.state is FailureState.FAILING and row.group.example is not None:
+            with suppress(NotFound):  # deleted since the failures were counted
+                if visit.app.operations.show(row.group.example).destination == health.destination:
+                    rows_by_handler.setdefault(row.group.name, row)
+    return list(rows_by_handler.values()) if health.partial or len(rows_by_handler) == 1 else []
 
 
 def _recovery_panel(visit: UserContext, policy: Policy | None) -> RecoveryPanel | None:

@@ -64,10 +64,13 @@ class ScopeFormatter:
             return f"destination {self.destination(gate.name)}"
         return f"credential scope {gate.name}" if gate.kind is GateKind.CREDENTIAL else str(gate)
 
+    def is_job_destination(self, gate: Gate) -> bool:
+        """Return whether a scope is a destination that jobs name, instead of a registered one."""
+        return gate.kind is GateKind.DESTINATION and self._find(gate.name) is None
+
     def distinct_gate(self, gate: Gate) -> str:
         """Return :meth:`gate`, and mark a job destination that shares its name with a webhook destination."""
-        is_job_destination = gate.kind is GateKind.DESTINATION and self._find(gate.name) is None
-        if is_job_destination and self._qualifies and self._tx.rows(sql("destinations_named"), (gate.name,)):
+        if self.is_job_destination(gate) and self._qualifies and self._tx.rows(sql("destinations_named"), (gate.name,)):
             return f"{self.gate(gate)} (job destination)"
         return self.gate(gate)
 

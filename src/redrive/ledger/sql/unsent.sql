@@ -17,13 +17,13 @@ SELECT x.destination_id, x.tenant, x.name,
        (SELECT count(*) FROM {schema}.managed_endpoint m WHERE m.destination_id = x.destination_id),
        u.event_type, u.size, u.since_at
 FROM (
-  SELECT destination, min(event_type) AS event_type, count(*) AS size, min(accepted_at) AS since_at
+  SELECT destination, event_type, count(*) AS size, min(accepted_at) AS since_at
   FROM (SELECT e.destination, e.event_type, e.accepted_at FROM {schema}.event e
         WHERE e.fan_out = 0 AND e.destination IS NOT NULL AND e.accepted_at >= $1::bigint AND e.purged_at + 0 IS NULL
           AND e.tenant || '' = coalesce($2::text, e.tenant)
           AND (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq) = 0
         ORDER BY e.accepted_at DESC LIMIT $3::bigint) AS newest
-  GROUP BY destination
+  GROUP BY destination, event_type
 ) AS u CROSS JOIN {schema}.destination x
 WHERE x.destination_id = u.destination
 

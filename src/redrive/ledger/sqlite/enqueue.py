@@ -33,8 +33,8 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Params, Tx
-from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tables.pools import options_row
+from redrive.ledger.tables.subscriptions import Subscriptions
 
 
 @lru_cache(maxsize=4096)
@@ -191,7 +191,11 @@ def accept_events(
             event_seqs += [seq] * len(fan_out)
     results = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
     unrouted = {(event.event_type, event.destination) for event, fan_out in events if not fan_out}
-    private = {(name, target) for name, target in unrouted if is_private(tx, name, is_addressed=target is not None)}
+    private = {
+        (name, target)
+        for name, target in unrouted
+        if Subscriptions(tx).is_only_for_jobs(name, is_addressed=target is not None)
+    }
     return [
         PublishResult(
             event.event_id,

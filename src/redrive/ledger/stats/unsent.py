@@ -8,6 +8,7 @@ from redrive.domain.units import DAY
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.event_type_uses import is_private
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 
 _REPORTED_US: Final = 7 * DAY
@@ -16,16 +17,16 @@ MAX_READ: Final = 2_000
 
 
 class UnsentEvents(NamedTuple):
-    """The events that one destination did not get."""
+    """The events of one type that one destination did not get."""
 
     destination_id: str
     tenant: str
     name: str
     is_endpoint: int
     event_type: str
-    """One of their types."""
     size: int
     since_at: int
+    is_only_for_jobs: bool = False
 
     @property
     def is_removed(self) -> bool:
@@ -54,8 +55,13 @@ def find_sources(tx: Tx, now: int) -> UnsentSources:
 
 
 def list_unsent(tx: Tx, now: int, tenant: str | None) -> list[UnsentEvents]:
-    """Return the newest :data:`MAX_READ` unsent events of one tenant or of all, by destination."""
-    return list(map(UnsentEvents._make, tx.rows(sql("unsent_events"), (now - _REPORTED_US, tenant, MAX_READ))))
+    """Return the newest :data:`MAX_READ` unsent events of one tenant or of all, by destination and type."""
+    subscriptions = Subscriptions(tx)
+    groups = (UnsentEvents(*row) for row in tx.rows(sql("unsent_events"), (now - _REPORTED_US, tenant, MAX_READ)))
+    return [
+        events._replace(is_only_for_jobs=subscriptions.is_only_for_jobs(events.event_type, is_addressed=True))
+        for events in groups
+    ]
 
 
 def list_unsent_jobs(tx: Tx, now: int, tenant: str | None) -> list[UnsentJobs]:

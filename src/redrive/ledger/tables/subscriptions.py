@@ -36,6 +36,10 @@ class Subscriptions:
         """Return whether an internal destination's subscription keeps this type from tenants."""
         return not event_type.startswith(OWN_EVENT_PREFIX) and _matches_any(self._job_filters, event_type)
 
+    def is_only_for_jobs(self, event_type: str, *, is_addressed: bool) -> bool:
+        """Return whether no tenant's destination can get an event, because it has a job type or a private type."""
+        return self.is_job_type(event_type) or self._is_private(event_type, is_addressed=is_addressed)
+
     def accepts(self, destination: DestinationRow, event_type: str, *, is_addressed: bool) -> bool:
         """Return whether a destination gets an event. ``is_addressed`` means that the event names this destination."""
         if destination.is_internal and is_addressed:
@@ -45,11 +49,8 @@ class Subscriptions:
         filters = self._filters[destination.destination_id]
         if destination.is_internal:
             return _matches_any(filters, event_type)
-        return (
-            _matches_any(filters or ["*"], event_type)
-            and not self.is_job_type(event_type)
-            and not self._is_private(event_type, is_addressed=is_addressed)
-        )
+        is_subscribed = _matches_any(filters or ["*"], event_type)
+        return is_subscribed and not self.is_only_for_jobs(event_type, is_addressed=is_addressed)
 
 
 def _matches_any(filters: Iterable[str], event_type: str) -> bool:

@@ -53,8 +53,14 @@ def for_destination(destination: Destination, policy: Policy, connection: Sequen
     """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
     if destination.is_endpoint:
         return _SHARED_BY_ENDPOINTS
-    argv = ["redrive", "destination", "change", destination.name]
-    argv += [] if destination.is_internal else ["--tenant", destination.tenant]
+    if destination.is_internal:
+        return SuggestedChange(
+            "none",
+            f"This budget cannot be applied to one job type, because all types of destination {destination.name} share "
+            "its retry policy. Change that policy only to a budget that suits every type. To compare them, run: "
+            f"redrive policy tune --destination {shlex.quote(destination.name)}",
+        )
+    argv = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
     for name in _BUDGET_FIELDS:
         if name == "max_attempts" or getattr(policy, name) != getattr(destination.settings.policy, name):
             argv += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]

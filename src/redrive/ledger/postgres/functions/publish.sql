@@ -31,11 +31,10 @@ DECLARE
   unsent   record;
   of_type  record;
   has_new_job boolean;
+  has_target boolean := false;
   private  text[];                         -- the types that tenants must not get by subscription
   private_addressed text[];                -- and those that they must not get even if an event names their destination
-  withheld bigint[];                       -- seqs of the events of private types that have no recipient
-  withheld_types text[];
-  explanation text;
+  withheld bigint[];                       -- with explain, seqs of the unsent events whose types are only for jobs
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
   made_seqs   bigint[];
@@ -50,6 +49,7 @@ BEGIN
     FROM json_to_recordset(heads::json) AS h (type text, target text) GROUP BY h.type
   LOOP
     has_new_job := false;
+    has_target := has_target OR of_type.targets <> '{}';
     IF n > 1 AND of_type.targets <> '{}' THEN  -- a job protects the other events of its call
       has_new_job := EXISTS (SELECT FROM {schema}.destination d
                              WHERE d.tenant = '' AND d.destination_id = ANY (of_type.targets) AND strpos(d.name, '~') = 0);
@@ -221,37 +221,27 @@ BEGIN
   IF flagged > 0 THEN
     PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
   END IF;
-  -- The Python library logs its own warning.
-  IF private IS NOT NULL AND fresh IS DISTINCT FROM made_events THEN
-    SELECT array_agg(h.seq), array_agg(DISTINCT h.type) INTO withheld, withheld_types
-    FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
-    WHERE h.type = ANY (CASE WHEN h.target IS NULL THEN private ELSE private_addressed END)
-      AND (h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))) IS TRUE;
-    IF heads::json -> 0 ->> 'explain' = 'true' THEN
-      explanation := 'private';
-    ELSE
-      FOR unsent IN SELECT unnest(withheld_types) AS event_type LOOP
-        RAISE WARNING 'redrive: % was not sent, because the type has been used only for jobs', unsent.event_type
-          USING HINT = 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
-                       || 'redrive destination release-type ' || unsent.event_type || ' --reason TEXT';
-      END LOOP;
-    END IF;
-  END IF;
-  IF path = 'sql' AND strpos(heads, '"target"') > 0 THEN
+  IF (private IS NOT NULL OR has_target) AND fresh IS DISTINCT FROM made_events THEN
     FOR unsent IN
-      SELECT DISTINCT h.type, h.target
-      FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
-      WHERE h.target IS NOT NULL AND h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events || withheld))
+      SELECT u.seqs, x.message, x.hint, {schema}.is_only_for_jobs(u.type, u.target IS NOT NULL) AS is_withheld
+      FROM (SELECT h.type, h.target, array_agg(h.seq) AS seqs
+            FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
+            WHERE (h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))) IS TRUE
+            GROUP BY h.type, h.target) u,
+           LATERAL {schema}.explain_unsent(u.type, u.target) x
+      WHERE x.message IS NOT NULL
     LOOP
-      RAISE WARNING 'redrive: % was not sent, because destination % was removed or does not subscribe to it',
-        unsent.type, unsent.target
-        USING HINT = 'after you subscribe it, run: redrive resend --backfill --destination ' || unsent.target;
+      IF unsent.is_withheld AND heads::json -> 0 ->> 'explain' = 'true' THEN  -- the Python library logs its own warning
+        withheld := withheld || unsent.seqs;
+      ELSIF unsent.is_withheld OR path = 'sql' THEN
+        RAISE WARNING 'redrive: %', unsent.message USING HINT = unsent.hint;
+      END IF;
     END LOOP;
   END IF;
   IF verdicts IS NULL THEN
     RETURN QUERY
     SELECT u.o::int, u.seq, 'created', coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
-           CASE WHEN u.seq = ANY (withheld) THEN explanation END
+           CASE WHEN u.seq = ANY (withheld) THEN 'private' END
     FROM unnest(dealt) WITH ORDINALITY u (seq, o)
     LEFT JOIN (SELECT x.event_seq, array_agg(x.seq ORDER BY x.seq) AS seqs, array_agg(x.id ORDER BY x.seq) AS ids
                FROM unnest(made_events, made_seqs, made_ids) x (event_seq, seq, id) GROUP BY x.event_seq) m
@@ -278,13 +268,60 @@ BEGIN
          CASE WHEN u.decided <> 'conflict' AND u.call = ANY (turned) THEN 'refused'
               WHEN u.decided = 'again' THEN 'created' ELSE u.decided END,
          coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
-         coalesce(whys[array_position(turned, u.call)], CASE WHEN u.seq = ANY (withheld) THEN explanation END)
+         coalesce(whys[array_position(turned, u.call)], CASE WHEN u.seq = ANY (withheld) THEN 'private' END)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   LEFT JOIN (SELECT d.event_seq, array_agg(d.seq ORDER BY d.seq) AS seqs, array_agg(d.delivery_id ORDER BY d.seq) AS ids
              FROM {schema}.deliveries_of_1(known) d GROUP BY d.event_seq) m ON m.event_seq = u.seq
   ORDER BY u.o;
 END
 $$;
+
+-- The rule of Subscriptions.is_only_for_jobs in tables/subscriptions.py.
+CREATE OR REPLACE FUNCTION {schema}.is_only_for_jobs(type_name text, addressed boolean) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN {schema}.is_private_type(type_name, addressed, false) OR NOT starts_with(type_name, 'redrive.') AND EXISTS (
+    SELECT FROM {schema}.destination d,
+         LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
+    WHERE d.tenant = '' AND {schema}.filter_matches(s.filter, type_name));
+END
+$$;
+
+-- Explain why an event got no delivery, as producer/results.py does. Null if it merely has no subscriber.
+CREATE OR REPLACE FUNCTION {schema}.explain_unsent(type_name text, target text, OUT message text, OUT hint text)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  IF target IS NULL THEN
+    IF {schema}.is_private_type(type_name, false, false) THEN
+      message := 'the type has been used only for jobs';
+      hint := 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
+              || 'redrive destination release-type ' || type_name || ' --reason TEXT';
+    END IF;
+  ELSIF {schema}.is_only_for_jobs(type_name, true) THEN
+    message := 'the type is only for jobs';
+    hint := 'publish again with a new event ID, either to an internal destination or with another type';
+  ELSE
+    message := 'destination ' || target || ' was removed or does not subscribe to it';
+    hint := 'after you subscribe it, run: redrive resend --backfill --destination ' || target || ' --event-type ' || type_name;
+  END IF;
+  message := type_name || ' was not sent, because ' || message;
+END
+$$;
+
+-- The warning of a published event, for the SQL API. A new column in the result of publish() would break prepared
+-- statements that select *. The function is volatile, so that it sees an event that the calling statement inserted.
+CREATE OR REPLACE FUNCTION {schema}.warning(event_id text) RETURNS text LANGUAGE plpgsql STRICT
+SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  id constant bytea := {schema}.from_text('evt', event_id);
+BEGIN
+  RETURN (SELECT x.message || '; ' || x.hint
+          FROM {schema}.event e, LATERAL {schema}.explain_unsent(e.event_type, e.destination) x
+          WHERE e.event_id = id AND e.fan_out + 0 = 0
+            AND (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq) = 0);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.is_only_for_jobs, {schema}.explain_unsent, {schema}.warning TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.known_events_4(ids bytea)
 RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
