@@ -310,7 +310,8 @@ class _Survey:
         for events in groups:
             severity = INFO if events.is_endpoint or events.is_removed else WARNING
             scope = CauseScope("destination", events.destination_id, events.tenant or None)
-            cause = Cause(BlockerCode.UNSENT, severity, scope, events.since_at, partial(wording.unsent, events))
+            describe = partial(wording.unsent, events)
+            cause = Cause(BlockerCode.UNSENT, severity, scope, events.since_at, describe, detail=events.event_type)
             self.blockers.add(cause, Count(events.size, is_truncated))
 
     def add_unsent_jobs(self) -> None:

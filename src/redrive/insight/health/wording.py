@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import WITHHELD, runs_user_code
-from redrive.domain.internal import NO_OWNER, destination_arguments, release_command
+from redrive.domain.internal import JOB_TYPE_ADVICE, NO_OWNER, destination_arguments, release_command
 from redrive.domain.ordering import is_sequence
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
@@ -268,7 +268,10 @@ def unsent(events: UnsentEvents) -> Wording:
     summary = f"nobody receives the events of type {events.event_type} that name {subject}"
     if events.is_removed:
         return Wording(f"{summary}, which was removed", "publish them to another destination")
-    command = f"redrive resend --backfill --destination {events.destination_id} --since {format_iso(events.since_at)}"
+    if events.is_only_for_jobs:
+        return Wording(f"{summary}, because the type is only for jobs", JOB_TYPE_ADVICE)
+    filters = f"--event-type {events.event_type} --since {format_iso(events.since_at)}"
+    command = f"redrive resend --backfill --destination {events.destination_id} {filters}"
     return Wording(summary, "subscribe it to the type, then backfill them", command)
 
 
@@ -372,8 +375,7 @@ class ScopeWording:
         )
 
     def _options(self, view: GateView) -> str:
-        is_job_destination = view.gate.kind is GateKind.DESTINATION and self._names.owner(view.gate) is None
-        return self._names.options(view.gate) + (" --as-is" if is_job_destination else "")
+        return self._names.options(view.gate) + (" --as-is" if self._names.is_job_destination(view.gate) else "")
 
     def _why(self, gate: Gate) -> str:
         return "redrive why" if gate.kind is GateKind.ALL else f"redrive why {self._names.options(gate)}"
