@@ -43,6 +43,7 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.SEQUENCE_STOPPED,
     BlockerCode.SECRETS_EXPIRED,
     BlockerCode.DEAD_LETTERS,
+    BlockerCode.ROWS_REMAIN,
 )
 
 
