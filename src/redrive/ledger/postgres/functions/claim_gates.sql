@@ -106,7 +106,8 @@ DECLARE
 BEGIN
   IF 2 = ANY (states) THEN
     c.closed := true;
-    c.open_at := least(c.open_at, (SELECT min(f.at) FROM unnest(states, opens) f (state, at) WHERE f.state = 2));
+    -- A flow that the worker itself has excluded has no time at which it opens.
+    c.open_at := least(c.open_at, (SELECT min(nullif(f.at, 0)) FROM unnest(states, opens) f (state, at) WHERE f.state = 2));
   END IF;
   IF 1 = ANY (states) THEN
     needed := ARRAY(SELECT DISTINCT u.gate::bigint
