@@ -6,14 +6,14 @@ from collections import Counter
 from functools import cached_property
 from typing import Final
 
-from redrive.domain.units import MINUTE
+from redrive.domain.units import MINUTE, SECOND
 from redrive.insight.health.activity import FleetActivity
 from redrive.ledger.stats import backlog, failures
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.tables.counters import OTHER
 from redrive.ledger.tx import Tx
 
-STALLED_US: Final = 4 * MINUTE
+STALLED_US: Final = 210 * SECOND
 """Time without progress after which work is an incident. Its notice then arrives within five minutes."""
 _PROMPT_US: Final = MINUTE
 _MISSED_ROUNDS: Final = 10
