@@ -53,6 +53,14 @@ def test_incident_opens_once_it_has_persisted_and_resolves_once(timeline):
     assert (resolved["status"], resolved["id"], resolved["confirmed"]) == ("resolved", opened["id"], True)
 
 
+def test_rows_that_always_remain_do_not_hide_a_new_problem_of_their_policy(timeline):
+    updates = []
+    for summary in ("blocked rows: 3", "blocked rows: 1,004", "awaits confirmation"):
+        incident = replace(blocker("notes", "rows_remain", "policy"), summary=summary)
+        updates.append([notice["update"] for notice in timeline.run(600, [incident])])
+    assert updates == [[0], [], [1]]
+
+
 def test_brief_incidents_and_warnings_raise_nothing(timeline):
     pause = blocker("mail", "paused", severity="warning")
     for _ in range(5):

@@ -62,6 +62,8 @@ class Condition:
     alert_id: str | None = None
     has_returned: bool = False
     """Whether the condition began anew while its alert was still open."""
+    explanation: str = ""
+    """For remaining rows, a hash of the summary without its counts and dates."""
     scopes: list[str] = field(default_factory=list)
     examples: list[str] = field(default_factory=list)
     """The IDs of the first and the latest deliveries that the incidents named."""

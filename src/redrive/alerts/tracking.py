@@ -16,7 +16,7 @@ from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.insight.health.records import WorkBlocker
+from redrive.insight.health.records import BlockerCode, WorkBlocker
 
 _OPEN_AFTER_US: Final = 30 * SECOND
 _RESOLVE_AFTER_US: Final = 30 * SECOND
@@ -91,6 +91,8 @@ class AlertTracker:
             elif condition.harm_found_at is not None:
                 condition.has_returned, condition.first_seen_at = True, now
                 condition.resolve_after_us = _damped(condition.resolve_after_us)
+            if key.startswith(BlockerCode.ROWS_REMAIN):
+                _observe_remaining_rows(condition, blockers)
             condition.first_seen_at = min(condition.first_seen_at, now)
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
             condition.missing_since = condition.harm_found_at = None
@@ -252,6 +254,14 @@ def _observe_dead_work(condition: Condition, blockers: Sequence[WorkBlocker], ex
         if are_all_new or died_at - condition.last_died_at >= _FLAP_WINDOW_US:
             condition.reminders = 0
     condition.dead_count, condition.last_died_at = count, died_at
+
+
+def _observe_remaining_rows(condition: Condition, blockers: Sequence[WorkBlocker]) -> None:
+    """Detect a new kind of problem. Otherwise, a few rows that always remain would hide that a policy has stopped."""
+    words = "".join(filter(str.isalpha, "".join(sorted(blocker.summary for blocker in blockers))))
+    explanation = hashlib.sha256(words.encode()).hexdigest()[:16]
+    condition.has_returned |= condition.alert_id is not None and explanation != condition.explanation
+    condition.explanation = explanation
 
 
 def _reminder_at(condition: Condition, alert: Alert, now: int) -> int | None:
