@@ -39,6 +39,7 @@ AUDIT_DETAILS = {
     "batch.cancelled": "Batch ID | Old and new state",
     "batch.results_viewed": "Batch ID |",
     "clock.repaired": "`clock` | Ledger time in microseconds",
+    "dead.acknowledged": "Delivery ID or `dead letters` | The deliveries",
     "dead.confirmed dead.corrected dead.discarded": "Delivery ID or `dead letters` | The deliveries or replacement",
     "dead.exported": "`dead letters` | The filters, and the size and range of each page",
     "dead.discard_approved": "Digest of the dead letters | The selection and count",
@@ -90,7 +91,7 @@ AUDIT_DETAILS = {
 }
 """The target and recorded values of audit actions. Each key lists the actions that share a row."""
 
-AUDIT_WRITERS = {"append_audit": 3, "set_state": 6, "_audit": 0, "_audit_view": 2}
+AUDIT_WRITERS = {"append_audit": 3, "set_state": 6, "_audit": 0, "_audit_view": 2, "_change_audited": 0}
 """The functions that write an audit entry, and the position of their action argument."""
 
 COMPUTED_ACTIONS = {

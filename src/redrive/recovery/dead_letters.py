@@ -220,7 +220,7 @@ class DeadLetters:
         def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
             return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
 
-        return self._change(close, selection, current, seen, action=f"dead.{kind}", actor=actor, reason=reason)
+        return self._change_audited(f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason)
 
     @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
     def acknowledge(
@@ -244,16 +244,16 @@ class DeadLetters:
             return tx.run(sql("letters_acknowledge"), (int_array(tx, numbers), now))
 
         current = self.preview(selection, actor=actor)
-        return self._change(mark, selection, current, seen, action="dead.acknowledged", actor=actor, reason=reason)
+        return self._change_audited("dead.acknowledged", mark, selection, current, seen, actor=actor, reason=reason)
 
-    def _change(
+    def _change_audited(
         self,
+        action: str,
         change: Callable[[Tx, int, Sequence[int]], int],
         selection: Selection,
         current: DiscardPreview,
         seen: DiscardPreview | None,
         *,
-        action: str,
         actor: str,
         reason: str,
     ) -> int:
