@@ -597,7 +597,13 @@ class Sweeps:
         endpoint=post("/archives/erase/preview", "preview_archive_erasure", idempotent_with="tenant"),
     )
     def preview_erase(
-        self, tenant: str, *, table: str | None = None, key: Mapping[str, Any] | None = None, actor: str = "library"
+        self,
+        tenant: str,
+        *,
+        table: str | None = None,
+        key: Mapping[str, Any] | None = None,
+        policies: tuple[str, ...] | None = None,
+        actor: str = "library",
     ) -> ArchiveErasureReport:
         """Count the archived records that an erasure would delete, and those that legal holds would keep.
 
@@ -606,9 +612,10 @@ class Sweeps:
             table: The table of the row that ``key`` identifies. It need not have a policy.
             key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
                 that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
+            policies: Select only these policies' archives. Required if the name fits several kinds of tenant.
             actor: The caller's name.
         """
-        return self._select_for_erasure(tenant, table, key, actor).run(preview=True)
+        return self._select_for_erasure(tenant, table, key, policies, actor).run(preview=True)
 
     @operation(Role.ADMIN, "erase archives", endpoint=post("/archives/erase", "erase_archives"))
     def erase(
@@ -618,6 +625,7 @@ class Sweeps:
         reason: str,
         table: str | None = None,
         key: Mapping[str, Any] | None = None,
+        policies: tuple[str, ...] | None = None,
         actor: str = "library",
     ) -> ArchiveErasureReport:
         """Permanently delete a tenant's or a person's archived records, except for held ones. Safe to repeat.
@@ -627,6 +635,7 @@ class Sweeps:
             table: The table of the row that ``key`` identifies. It need not have a policy.
             key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
                 that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
+            policies: Select only these policies' archives. Required if the name fits several kinds of tenant.
             reason: Reason to record in the audit log. It should not identify the person.
             actor: Who erases the records.
 
@@ -634,8 +643,9 @@ class Sweeps:
             NotFound: No sweep has archived rows of the tenant, or the table does not exist.
         """
         check_reason(reason)
-        erasure = self._select_for_erasure(tenant, table, key, actor)
+        erasure = self._select_for_erasure(tenant, table, key, policies, actor)
         scope = {"tenants": [tenant], "table": table, "columns": sorted(key or ())}
+        scope |= {"policies": sorted(policies)} if policies else {}
         # The ledger may be another database. Write to it first, so that no erased row lacks an audit entry.
         self._audit("sweep.erase", "archives", reason, actor, json.dumps(scope))
         report = erasure.run(preview=False)
@@ -644,12 +654,17 @@ class Sweeps:
         return report
 
     def _select_for_erasure(
-        self, tenant: str, table: str | None, key: Mapping[str, Any] | None, actor: str
+        self,
+        tenant: str,
+        table: str | None,
+        key: Mapping[str, Any] | None,
+        policies: tuple[str, ...] | None,
+        actor: str,
     ) -> ArchiveErasure:
         name = tenant if isinstance(tenant, str) else tenant_name(tenant)
         lookup.resolve_tenants(actor, name)
         erasure = ArchiveErasure(self._known, name)
-        erasure.select(table, key)
+        erasure.select(table, key, policies)
         return erasure
 
     # Reporting.

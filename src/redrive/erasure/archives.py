@@ -21,7 +21,9 @@ _REASONS: Final = {
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
     "other_tenant_archive": "this policy has another tenant column, so its archive may contain the tenant's rows under "
-    "other names, such as its projects' IDs; erase each with redrive sweep erase NAME",
+    "other names, such as its projects' IDs; erase each with redrive sweep erase NAME --policy POLICY",
+    "ambiguous_archive": "the name fits several kinds of tenant, such as an organisation and a project; if this "
+    "policy's tenant column identifies the erased tenant, run redrive sweep erase TENANT --policy POLICY",
     "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
 }
 
@@ -82,4 +84,5 @@ def _remainders(report: ArchiveErasureReport, partition_count: int) -> Iterator[
         yield remainder("referenced_archive", sweep.referenced, sweep.sweep)
     yield from (remainder("shared_archive", None, policy) for policy in report.shared_policies)
     yield from (remainder("other_tenant_archive", None, policy) for policy in report.other_tenant_policies)
+    yield from (remainder("ambiguous_archive", None, policy) for policy in report.ambiguous_policies)
     yield remainder("sweep_receipts", partition_count)

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.cleanup.model_tables import CASCADE, ID, NOTES, OLD, table
-from tests.support.cli_rig import until
+from tests.support.cli_rig import run, until
 from tests.support.swept_support import Swept
+
+from redrive import Redrive
+from redrive.api import Api
+from redrive.console.server import AsgiServer
+from redrive.domain.actor import Role
+from redrive.errors import InvalidInput, NotFound
 
 pytestmark = pytest.mark.slow
 PROJECTS = {**NOTES, "table": "project", "tenant": "org"}
@@ -78,3 +86,66 @@ def test_erasing_an_organisation_names_the_archives_of_its_projects(swept: Swept
         for policy in ("media", "projects"):
             run_sweep(app, policy)
         assert app.sweeps.preview_erase("acme").other_tenant_policies == ("media",)
+        assert [app.sweeps.erase(name, reason="closed").erased for name in ("1", "2", "3", "acme")] == [1, 1, 1, 3]
+
+
+@contextmanager
+def archived_projects(swept: Swept, org_type: str = "INTEGER") -> Iterator[Redrive]:
+    """Organisation 7 has project 1, and organisation 8 has projects 7 and 9."""
+    table(swept, "org", ID, (7,), (8,))
+    table(swept, "project", f"{ID}, org {org_type}, at {swept.time}", (1, 7, OLD), (7, 8, OLD), (9, 8, OLD))
+    columns = f"{ID}, project INTEGER REFERENCES project {CASCADE}, at {swept.time}"
+    table(swept, "media", columns, (10, 1, OLD), (70, 7, OLD), (90, 9, OLD))
+    media = {**NOTES, "table": "media", "tenant": "project", "archive": "30d"}
+    with swept.app(projects={**PROJECTS, "archive": "30d"}, media=media) as app:
+        for policy in ("media", "projects"):
+            run_sweep(app, policy)
+        yield app
+
+
+def archived_counts(app: Redrive) -> list[int]:
+    return [len(list(app.sweeps.export(app.sweeps.latest(policy)[0].id))) for policy in ("projects", "media")]
+
+
+@pytest.mark.parametrize("org_type", ["INTEGER REFERENCES org", "TEXT"])
+def test_name_of_both_an_organisation_and_a_project_is_erased_only_by_policy(swept: Swept, org_type: str) -> None:
+    with archived_projects(swept, org_type) as app:
+        remaining = app.erase_tenant("7", reason="closed").remaining
+        report = app.sweeps.erase("7", reason="closed")
+        assert archived_counts(app) == [3, 3]
+        assert [entry.name for entry in remaining if entry.kind == "ambiguous_archive"] == ["media", "projects"]
+        assert (report.remaining, report.ambiguous_policies) == (2, ("media", "projects"))
+        app.sweeps.erase("1", policies=("media",), reason="closed")
+        report = app.sweeps.erase("7", policies=("projects",), reason="closed")
+        assert (report.remaining, report.other_tenant_policies) == (0, ("media",))
+        app.sweeps.erase("7", reason="repeated")
+        assert archived_counts(app) == [2, 2]
+
+
+def test_erasing_an_organisation_that_left_no_rows_keeps_the_project_with_its_id(swept: Swept) -> None:
+    with archived_projects(swept) as app:
+        app.erase_tenant("9", reason="closed")
+        assert archived_counts(app) == [3, 3]
+        for policies, error in (([], InvalidInput), ("media", InvalidInput), (["medium"], NotFound)):
+            with pytest.raises(error):
+                app.sweeps.erase("9", policies=policies, reason="closed")
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
+        try:
+            env = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": app.tokens.create("ada", Role.ADMIN)[0]}
+            erase = ("sweep", "erase", "9", "--reason", "closed", "--yes")
+            assert [run(*erase, *options, env=env).code for options in ((), ("--policy", "media"))] == [5, 0]
+        finally:
+            server.close()
+        assert archived_counts(app) == [3, 2]
+
+
+@pytest.mark.parametrize("reference", ["", "REFERENCES org"])
+def test_one_kind_of_tenant_is_erased_under_any_column_name(swept: Swept, reference: str) -> None:
+    table(swept, "org", ID, (7,))
+    table(swept, "project", f"{ID}, org INTEGER REFERENCES org, at {swept.time}", (1, 7, OLD))
+    table(swept, "media", f"{ID}, account INTEGER {reference}, at {swept.time}", (10, 7, OLD))
+    media = {**NOTES, "table": "media", "tenant": "account", "archive": "30d"}
+    with swept.app(projects={**PROJECTS, "archive": "30d"}, media=media) as app:
+        for policy in ("media", "projects"):
+            run_sweep(app, policy)
+        assert app.erase_tenant("7", reason="closed").counts["archived_records"] == 2

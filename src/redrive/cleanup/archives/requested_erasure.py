@@ -22,6 +22,7 @@ from redrive.cleanup.archives.former_databases import find_abandoned_archives
 from redrive.cleanup.archives.key_search import KeySearch
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.reuse_check import find_withheld
+from redrive.cleanup.archives.tenant_kinds import is_ambiguous
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.identifiers import uuid_notations
 from redrive.cleanup.database.tables import PARTITION, SWEEP
@@ -70,6 +71,8 @@ class ArchiveErasureReport(Record):
     """Errors that prevented a database or archive from being read or erased. Fix them, and repeat the erasure."""
     other_tenant_policies: tuple[str, ...] = ()
     """Policies with archived records and another tenant column, such as a project. Erase their tenants separately."""
+    ambiguous_policies: tuple[str, ...] = ()
+    """Policies whose records stay because the name fits several kinds of tenant. Select them with ``policies``."""
 
 
 class ArchiveErasure:
@@ -87,6 +90,9 @@ class ArchiveErasure:
         """Whether :meth:`run` stopped at its time limit."""
         self._shared_policies: set[str] = set()
         self._other_tenant_policies: set[str] = set()
+        self._policies: Collection[str] | None = None
+        self._ambiguous_counts = Counter[str]()
+        """Number of records, by policy, that may belong to another kind of tenant with the same name."""
         self._unsearched_tables: set[str] = set()
         self._records: dict[str, set[RecordKey]] | None = None
         """The selected records by batch ID, or None for all."""
@@ -103,8 +109,12 @@ class ArchiveErasure:
                 raise
             self.problems.append(exc.message if exc.hint is None else f"{exc.message} ({exc.hint})")
 
-    def select(self, table: str | None, key: Mapping[str, Any] | None) -> None:
-        """Check that the tenant has an archive, and reduce the selection to a key's records if there is one."""
+    def select(self, table: str | None, key: Mapping[str, Any] | None, policies: Collection[str] | None = None) -> None:
+        """Check that the tenant has an archive, and reduce the selection to the key and the policies, if given."""
+        if policies is not None:
+            if isinstance(policies, str) or not policies:
+                raise InvalidInput("policies must list at least one policy", param="policies", hint='["projects"]')
+            self._policies = {self._known.policy(name).name for name in policies}
         if (table is not None or key is not None) and not (table and key):
             hint = "name the table and its key, such as users and id=42; omit both to erase the tenant's whole archive"
             raise InvalidInput("table and key are required together", param="key" if table else "table", hint=hint)
@@ -133,21 +143,27 @@ class ArchiveErasure:
         """Erase or count the selected records. The time limit starts with the first erased record."""
         deadline = math.inf
         erasers = {target: Eraser(self._known, target) for target in self.databases}
-        batches: dict[str, tuple[SweptDatabase, str]] = {}  # by ID, because two URLs can name the same database
+        batches: dict[str, tuple[SweptDatabase, sa.Row[Any]]] = {}  # by ID, because two URLs can name one database
+        needs_policies = False
         for target in self.databases:
             with self.reporting_problems(), target.read_transaction() as db:
+                if self._policies is None:
+                    needs_policies |= is_ambiguous(db, self._known.configured.values(), self._tenant)
                 for batch in self._list_batches(db):
                     # Holds can be evaluated only through the search path of the batch's own policy.
                     if batch.id not in batches or self._known.database_of(batch.policy) is target:
-                        batches[batch.id] = target, batch.policy
-        for batch_id, (target, policy) in batches.items():
+                        batches[batch.id] = target, batch
+        for batch_id, (target, batch) in batches.items():
             if self._records is not None and batch_id not in self._records:
+                continue
+            if needs_policies:
+                self._ambiguous_counts[batch.policy] += len(self._records[batch_id]) if self._records else batch.records
                 continue
             if time.monotonic() > deadline:
                 self.has_more = True
                 break
             with self.reporting_problems():
-                if self._process(target, erasers[target], policy, batch_id, preview=preview):
+                if self._process(target, erasers[target], batch.policy, batch_id, preview=preview):
                     deadline = min(deadline, time.monotonic() + time_limit_s)
         return self._report(preview=preview)
 
@@ -160,6 +176,8 @@ class ArchiveErasure:
             self._shared_policies.update(name for name in db.scalars(shared) if not self._known.policy(name).tenant)
             self._other_tenant_policies |= self._find_other_tenant_policies(db)
         query = sa.select(ARCHIVE).where(ARCHIVE.c.tenant.in_(self.notations), ARCHIVE.c.records > 0)
+        if self._policies:
+            query = query.where(ARCHIVE.c.policy.in_(self._policies))
         batches = db.execute(query.order_by(ARCHIVE.c.number))
         return [batch for batch in batches if batch.tenant != ALL_ROWS or batch.policy not in self._shared_policies]
 
@@ -174,7 +192,8 @@ class ArchiveErasure:
         if len(set(columns.values())) < 2:
             return set()
         has_tenant = SWEEP.c.sweep == PARTITION.c.sweep, PARTITION.c.tenant.in_(self.notations)
-        own_columns = set(map(columns.get, db.scalars(sa.select(SWEEP.c.policy).where(*has_tenant).distinct())))
+        own_policies = self._policies or db.scalars(sa.select(SWEEP.c.policy).where(*has_tenant).distinct())
+        own_columns = set(map(columns.get, own_policies))
         return {name for name, column in columns.items() if name in archiving and column not in own_columns}
 
     def _process(self, target: SweptDatabase, eraser: Eraser, policy_name: str, batch_id: str, *, preview: bool) -> int:
@@ -204,7 +223,7 @@ class ArchiveErasure:
             tenant=self._tenant,
             preview=preview,
             erased=totals["erased"],
-            remaining=totals["held"] + totals["referenced"],
+            remaining=totals["held"] + totals["referenced"] + self._ambiguous_counts.total(),
             sweeps=tuple(
                 SweepErasure(sweep=sweep, erased=counts["erased"], held=counts["held"], referenced=counts["referenced"])
                 for sweep, counts in self._counts.items()
@@ -213,6 +232,7 @@ class ArchiveErasure:
             unsearched_tables=tuple(sorted(self._unsearched_tables)),
             shared_policies=tuple(sorted(self._shared_policies)),
             other_tenant_policies=tuple(sorted(self._other_tenant_policies)),
+            ambiguous_policies=tuple(sorted(self._ambiguous_counts)),
             problems=(
                 *dict.fromkeys(self.problems),
                 *(f"{archive.summary} ({archive.remedy})" for archive in self.abandoned),

@@ -165,27 +165,27 @@ def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[
     return TenantPath(tuple(links), via.column)
 
 
+def column_origins(catalog: SchemaCatalog, path: Sequence[TableLink], table: str, name: str) -> set[tuple[str, str]]:
+    """Return a column, and those that it refers to at any depth through foreign keys or the links in ``path``."""
+    columns = [(table, name)]
+    for child, child_column in columns:
+        links = [TableLink(child, key.columns, key.to, key.referred) for key in catalog.of(child)]
+        links += [link for link in path if link.table == child]
+        referred = {(link.parent, to) for link in links for source, to in link.pairs if source == child_column}
+        columns += referred.difference(columns)
+    return set(columns)
+
+
 def is_other_kind_of_tenant(catalog: SchemaCatalog, path: Sequence[TableLink], column: str, tenant: TenantPath) -> bool:
     """Return whether the schema shows that a child's tenant ``column`` identifies other things than ``tenant`` does.
 
     ``path`` leads to the child from the swept table, whose tenant is ``tenant``.
     """
-
-    def origins(table: str, name: str) -> set[tuple[str, str]]:
-        """Return a column, and those that it refers to at any depth."""
-        columns = [(table, name)]
-        for child, child_column in columns:
-            links = [TableLink(child, key.columns, key.to, key.referred) for key in catalog.of(child)]
-            links += [link for link in path if link.table == child]
-            referred = {(link.parent, to) for link in links for source, to in link.pairs if source == child_column}
-            columns += referred.difference(columns)
-        return set(columns)
-
     if column == tenant.column:
         return False
-    own = origins(tenant.links[-1].parent if tenant.links else path[0].parent, tenant.column)
-    other = origins(path[-1].table, column)
+    own = column_origins(catalog, path, tenant.links[-1].parent if tenant.links else path[0].parent, tenant.column)
+    other = column_origins(catalog, path, path[-1].table, column)
     for link in path if len(other) == 1 else ():  # a copy of an ancestor's reference often has no foreign key
-        other |= origins(link.table, column) if column in link.columns else set()
+        other |= column_origins(catalog, path, link.table, column) if column in link.columns else set()
     names_ancestor = any(table == link.parent != path[-1].table for table, _ in other for link in path)
     return own.isdisjoint(other) and (names_ancestor or (len(own) > 1 and len(other) > 1))

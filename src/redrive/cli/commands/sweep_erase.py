@@ -36,18 +36,23 @@ def erase(
     ] = None,
     reason: WhyNot = None,
     yes: Yes = False,
+    policy: Annotated[
+        list[str] | None,
+        typer.Option("--policy", help="Erase only from this policy's archives; repeat for several", metavar="POLICY"),
+    ] = None,
 ) -> int | None:
     """Delete a tenant's or a person's archived rows permanently. Without --reason, only shows a preview.
 
-    Exits with 5 if a legal hold, a reference or an error keeps some records. Safe to repeat.
+    Exits with 5 if a legal hold, a reference, an ambiguous tenant name or an error keeps some records. Safe to repeat.
 
     Example: redrive sweep erase acme --table users --key id=42 --reason "request 4711"
     """
     output, sweeps, values = session.out, session.backend(handlers=True).sweeps, _parse_key(key) if key else None
+    policies = tuple(policy) if policy else None
     if reason is not None:
         check_reason(reason)
     if reason is None or not yes or current_dry_run() is not None:
-        report = sweeps.preview_erase(name, table=table, key=values)
+        report = sweeps.preview_erase(name, table=table, key=values, policies=policies)
         if output.is_table or reason is None:
             _print_report(output, report)
         if reason is None:
@@ -55,7 +60,7 @@ def erase(
             return 0
         describe_change(preview=report.as_dict())
         output.confirm(f"delete {plural(report.erased, 'archived record')} of tenant {name} permanently?", yes=yes)
-    report = sweeps.erase(name, table=table, key=values, reason=reason, actor=session.actor)
+    report = sweeps.erase(name, table=table, key=values, policies=policies, reason=reason, actor=session.actor)
     _print_report(output, report)
     return EXIT_REMAINING if report.remaining or report.problems else 0
 
@@ -93,7 +98,12 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
     if report.other_tenant_policies:
         output.warn(
             f"these policies have another tenant column: {', '.join(report.other_tenant_policies)}; "
-            "repeat the command for each of their tenants, such as a project, that belongs to this one"
+            "repeat the command with --policy for each of their tenants, such as a project, that belongs to this one"
+        )
+    if report.ambiguous_policies:
+        output.warn(
+            f"{report.tenant} fits several kinds of tenant, so its records stay in: "
+            f"{', '.join(report.ambiguous_policies)}; pass --policy for each policy whose tenant column you mean"
         )
     for problem in report.problems:
         output.warn(problem)
