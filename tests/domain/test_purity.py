@@ -35,6 +35,7 @@ ALLOWED_MODULES |= {"typing"}
 ALLOWED_NAMES = {
     "base64": {"b64decode", "b64encode"},
     "bisect": {"bisect_left", "bisect_right"},
+    "collections": {"Counter", "defaultdict"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
     "decimal": {"Decimal"},
     "difflib": {"get_close_matches"},
