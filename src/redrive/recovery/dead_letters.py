@@ -24,7 +24,7 @@ from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
-from redrive.ledger.lifecycle.dead_letters import discard
+from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
@@ -38,7 +38,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
-from redrive.ledger.tx import Tx, int_array
+from redrive.ledger.tx import Tx
 from redrive.recovery import export
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.export import ExportPage
@@ -239,12 +239,10 @@ class DeadLetters:
         """
         check_reason(reason)
         check_label(actor, "actor")
-
-        def mark(tx: Tx, now: int, numbers: Sequence[int]) -> int:
-            return tx.run(sql("letters_acknowledge"), (int_array(tx, numbers), now))
-
         current = self.preview(selection, actor=actor)
-        return self._change_audited("dead.acknowledged", mark, selection, current, seen, actor=actor, reason=reason)
+        return self._change_audited(
+            "dead.acknowledged", acknowledge, selection, current, seen, actor=actor, reason=reason
+        )
 
     def _change_audited(
         self,

@@ -1,4 +1,4 @@
-"""Requeue or discard open dead letters, in the caller's transaction."""
+"""Requeue, acknowledge or discard open dead letters, in the caller's transaction."""
 
 from __future__ import annotations
 
@@ -43,6 +43,11 @@ def requeue(
             tx.after_commit.append(partial(tracing.active.replayed, replays))
     for (attempts, deadline, in_doubt), seqs in seqs_by_budget.items():
         tx.run(sql("redrive_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
+
+
+def acknowledge(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+    """Mark open dead letters as known, and return how many were not marked before."""
+    return tx.run(sql("letters_acknowledge"), (int_array(tx, numbers), now))
 
 
 def discard(tx: Tx, entries: Mapping[int, Params]) -> int:
