@@ -34,7 +34,14 @@ def report(
     """Store a worker's report of attempts, each given as (outcome, duration in microseconds)."""
     counters = AttemptCounters()
     lease: Any = SimpleNamespace(
-        handler=handler, destination="", policy_version=1, started_at=0, deadline_at=0, event_type=None
+        tenant="acme",
+        seq=1,
+        handler=handler,
+        destination="",
+        policy_version=1,
+        started_at=0,
+        deadline_at=0,
+        event_type=None,
     )
     for outcome, duration_us in attempts:
         counters.record_attempt(lease, outcome, duration_us)
