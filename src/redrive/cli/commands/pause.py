@@ -197,7 +197,7 @@ def _preview_resume(session: CliSession, gate: Gate, ambiguous: Count | None) ->
     if overdue:
         output.warn(
             "when you resume, workers permanently erase the overdue archives that no other pause covers; "
-            "to keep them, first place holds or run redrive sweep extend"
+            "to keep them, first place holds or extend the sweeps' undo periods"
         )
 
 

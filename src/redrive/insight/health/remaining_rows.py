@@ -33,7 +33,7 @@ def find_remaining_rows(tx: Tx, now: int) -> Iterator[Cause]:
 
 def _describe(outcome: SweepOutcome, *, is_stale: bool) -> Wording:
     subject, policy = f"cleanup policy {outcome.policy}", shlex.quote(outcome.policy)
-    command = f"redrive sweep show {shlex.quote(outcome.sweep)}" if outcome.sweep else f"redrive sweep check {policy}"
+    command = f"redrive show {shlex.quote(outcome.sweep)}" if outcome.sweep else f"redrive sweep check {policy}"
     if outcome.due_at is None:
         remedy = "after the fix, a running worker or the next sweep clears this warning; see how to fix it"
         return Wording(f"{subject} could not sweep when it was last tried: {outcome.problem}", remedy, command)
