@@ -165,7 +165,7 @@ def process_batch(
             result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
             changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
-            if remaining.held and (unprotected := rows.count_held_without_hold(db, scope)):
+            if remaining.held and (unprotected := rows.count_held_without_hold(db, scope, remaining.held)):
                 bounds["held_without_hold"] = unprotected
                 changes["problem"] = changes["problem"] or f"{unprotected:,} held without an open hold"
             rejections = RejectedRows()

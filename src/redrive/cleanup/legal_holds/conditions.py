@@ -91,10 +91,10 @@ class Conditions:
         return WalkOrigin([root, *descendants][-1], query, node.owners)
 
     @cached_property
-    def held_without_hold(self) -> Test | None:
-        """The test that a row counts as held although no open hold protects it, or None if that cannot happen.
+    def under_open_hold(self) -> Test | None:
+        """The test that an open hold protects a row, or None if that is true of every row that counts as held.
 
-        A related row of another tenant, or a released hold's foreign key, keeps such a row. Use it only for counting.
+        A related row of another tenant, or a released hold's foreign key, also keeps a row. Use this only for counting.
         """
         nodes = self._graph.affected_nodes
         holders: list[Node | Owner] = [*nodes, *(owner for node in nodes for owner in node.owners)]
@@ -113,7 +113,7 @@ class Conditions:
             tests += [self._any_descendant(node, row, has_open_hold(node, source, row)) for source in node.protections]
         if origins := [self._origin(node) for node in nodes if node.owners]:
             tests.append(any_held_owner(self._graph, origins, has_open_hold))
-        return and_(~or_(*tests), or_(*self.held))
+        return or_(*tests)
 
     def _row_of(self, node: Node) -> FromClause:
         table = self._graph.table(node.table) if node.path else self.table

@@ -296,12 +296,16 @@ class Rows:
         """Count the expired rows by outcome."""
         return self.as_counts(db.execute(*self.outcomes(scope)))
 
-    def count_held_without_hold(self, db: Connection, scope: Scope) -> int:
-        """Count the expired rows that count as held, although no open hold protects them."""
-        if (test := self.conditions.held_without_hold) is None:
+    def count_held_without_hold(self, db: Connection, scope: Scope, held_count: int) -> int:
+        """Count those of the ``held_count`` expired rows that no open hold protects."""
+
+        def count(test: Test) -> int:
+            query = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope), test.is_(sa.true()))
+            return db.execute(query, self.parameters(scope)).scalar_one()
+
+        if (is_protected := self.conditions.under_open_hold) is None or count(is_protected) >= held_count:
             return 0
-        query = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope), test.is_(sa.true()))
-        return db.execute(query, self.parameters(scope)).scalar_one()
+        return count(and_(~is_protected, or_(*self.conditions.held)))  # a hold may have ended between the two counts
 
     def count_unreadable(self, db: Connection) -> int:
         """Count the policy's rows whose age is set but unreadable. Only SQLite can have any, and scans the table."""
