@@ -2,7 +2,9 @@
 
 import asyncio
 import sys
+from contextlib import redirect_stdout
 from decimal import Decimal
+from io import StringIO
 from types import ModuleType
 
 import pytest
@@ -26,18 +28,17 @@ def shop(tmp_path, monkeypatch):
         yield module
 
 
-def test_embedded_worker_runs_the_jobs_that_are_due(shop, capsys):
+def test_embedded_worker_runs_the_jobs_that_are_due(shop):
     job = shop.send_invoice.enqueue("A-1", total="9.50")
     shop.send_invoice.using(delay="5m").enqueue("A-2", total=20)
     shop.app.enqueue_many(shop.send_invoice.spec(f"B-{n}", total=5) for n in range(100))
 
     async def work():
-        output = ""
-        async with asyncio.timeout(60), shop.background_worker():
-            while output.count("invoice for") < 101:
-                output += capsys.readouterr().out
-                await asyncio.sleep(0.01)
-        return output
+        with redirect_stdout(StringIO()) as output:  # capsys loses the text that a thread prints while it is read
+            async with asyncio.timeout(60), shop.background_worker():
+                while output.getvalue().count("invoice for") < 101:
+                    await asyncio.sleep(0.01)
+        return output.getvalue()
 
     output = asyncio.run(work())
     assert [output.count(order) for order in ("A-1", "A-2", "B-")] == [1, 0, 100]
