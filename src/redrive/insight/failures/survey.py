@@ -209,13 +209,20 @@ def _add_main_tenants(tx: Tx, groups: Sequence[Group], recent: Sequence[Success]
         if group.key.kind is FailureKind.HANDLER and (group.succeeded_at or 0) >= group.own.first_at
         for tenant, backlog in split_by_tenant(group).items()
     ]
-    if not parts:
-        return
-    successes = [*recent, *failures.tenant_successes(tx, [(tenant, backlog.seq) for _, tenant, backlog in parts])]
-    successes.sort(key=lambda success: success.at)
-    last_success = {(success.handler, success.tenant): success.at for success in successes}
+    last_success = _latest_by_handler_and_tenant(recent)
+    if unproven := [
+        (tenant, backlog.seq)
+        for group, tenant, backlog in parts
+        if last_success.get((group.key.subject, tenant), 0) < backlog.last_at
+    ]:
+        last_success = _latest_by_handler_and_tenant([*recent, *failures.tenant_successes(tx, unproven)])
     for group, tenant, backlog in parts:
         group.main_tenants.append(TenantBacklog(backlog, last_success.get((group.key.subject, tenant), 0)))
+
+
+def _latest_by_handler_and_tenant(successes: Sequence[Success]) -> dict[tuple[str, str | None], int]:
+    in_order = sorted(successes, key=lambda success: success.at)
+    return {(success.handler, success.tenant): success.at for success in in_order}
 
 
 def _has_telling_successes(group: Group) -> bool:
