@@ -35,7 +35,7 @@ _POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", re
 _TRACKER_ROW: Final = "tracker"
 
 
-class _Row(NamedTuple):
+class _StoredAlert(NamedTuple):
     name: str
     state: str
     notice: str | None
@@ -48,7 +48,7 @@ class _StoredAlerts:
     """The rows as one transaction read them, and the tracker that they contain."""
 
     def __init__(self, tx: Tx) -> None:
-        self.rows = list(map(_Row._make, tx.rows(sql("alert_groups"))))
+        self.rows = list(map(_StoredAlert._make, tx.rows(sql("alert_groups"))))
         self.tracker_json = next((row.tracker for row in self.rows if row.tracker), AlertTracker().to_json())
         self.tracker = AlertTracker.from_json(self.tracker_json)
         self.latest: dict[str, AlertNotice] = {}

@@ -78,7 +78,7 @@ class Backlog:
         self.seq = max(count.newest_seq for count in counts)
 
 
-class TenantBacklog(NamedTuple):
+class TenantFailures(NamedTuple):
     """One tenant's part of a handler's group, and the time of its last known success with that handler, or 0."""
 
     backlog: Backlog
@@ -100,7 +100,7 @@ class Group:
         self.partial = False
         self.only_other_work_succeeds = False
         """Whether the successes since the last failure are of other event types or handlers than most failures."""
-        self.main_tenants: list[TenantBacklog] = []
+        self.main_tenants: list[TenantFailures] = []
         """The tenants with the most failed jobs, if successes were looked up."""
         self.state = FailureState.RETRYING
 

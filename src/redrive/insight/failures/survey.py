@@ -15,7 +15,7 @@ from redrive.domain.pools import is_django_queue
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import (
     Group,
-    TenantBacklog,
+    TenantFailures,
     assign_states,
     build_groups,
     count_by_tenant,
@@ -217,7 +217,7 @@ def _add_main_tenants(tx: Tx, groups: Sequence[Group], recent: Sequence[Success]
     ]:
         last_success = _latest_by_handler_and_tenant([*recent, *failures.tenant_successes(tx, unproven)])
     for group, tenant, backlog in parts:
-        group.main_tenants.append(TenantBacklog(backlog, last_success.get((group.key.subject, tenant), 0)))
+        group.main_tenants.append(TenantFailures(backlog, last_success.get((group.key.subject, tenant), 0)))
 
 
 def _latest_by_handler_and_tenant(successes: Sequence[Success]) -> dict[tuple[str, str | None], int]:
