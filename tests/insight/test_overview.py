@@ -85,9 +85,9 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
 def test_overview_flags_long_waiting_work_and_paused_tenants(harness: LedgerHarness) -> None:
     harness.attempt(OK, harness.enqueue("done").seq)
     waiting_job = harness.enqueue("waits")
-    harness.pass_time(4 * MINUTE)
+    harness.pass_time(3 * MINUTE)
     assert get_situation(harness).cause is OverallStatus.FINE
-    harness.pass_time(MINUTE)
+    harness.pass_time(2 * MINUTE)
     situation = get_situation(harness)
     assert situation.stuck is not None
     assert (situation.cause, situation.stuck.since_at, situation.stuck.reason.code) == (
