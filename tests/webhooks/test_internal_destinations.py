@@ -223,7 +223,10 @@ def test_job_type_fails_pauses_and_recovers_as_one_handler(saas):
     [group] = saas.app.failures.list().groups
     assert (group.kind, group.name, group.status, group.tenant_count) == ("handler", "http/jobs.digest", 500, 6)
     incidents = [blocker for blocker in saas.app.insight.health().blockers if blocker.severity == "incident"]
-    assert [(blocker.code, blocker.name) for blocker in incidents] == [("failing", group.name)]
+    assert [(blocker.code, blocker.name) for blocker in incidents] == [
+        ("failing", group.name),
+        ("dead_letters", group.name),
+    ]
 
     saas.hooks.answers.clear()
     saas.hooks.seen.clear()
