@@ -358,7 +358,7 @@ def test_scrape_runs_a_constant_number_of_statements(harness: LedgerHarness, mon
     statements.clear()
     scrape(harness)
     baseline = list(statements)
-    assert len(baseline) <= 50
+    assert len(baseline) <= 50, " ".join(baseline)
     for number in range(30):
         run_delivery(harness, REFUSED if number % 2 else OK, destination=f"d{number}", tenant=f"t{number}")
     statements.clear()

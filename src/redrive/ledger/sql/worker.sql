@@ -35,6 +35,10 @@ FROM (SELECT started_at, seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT
 -- When a maintenance job last ran. $1 job
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
+-- name: maintenance_sweep_totals
+-- The rows of sweep_outcomes.py and the totals of overdue_erasures.py, so that a health survey reads both at once.
+SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE 'sweep outcome %' OR job LIKE 'overdue erasure total %' ORDER BY job
+
 -- name: maintenance_jobs
 -- $1 pattern
 SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job

@@ -132,7 +132,8 @@ def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | N
 
 def destination_names(tx: Tx, destinations: Collection[str]) -> dict[str, tuple[str, str]]:
     """Map the IDs of registered destinations to their tenant and name."""
-    rows = tx.rows(sql("failures_destination_names"), (json.dumps(list(destinations)),)) if destinations else []
+    ids = [destination for destination in destinations if destination.startswith("dst_")]
+    rows = tx.rows(sql("failures_destination_names"), (json.dumps(ids),)) if ids else []
     return {destination: (tenant, name) for destination, tenant, name in rows}
 
 
