@@ -145,7 +145,9 @@ class AttemptCounters:
         jobs: dict[str, list[JobAttempts]] = {}
         for (handler, destination, *_), (outcome, times) in self._groups.items():
             if is_tenant_job(handler, destination) and (is_healthy := _health_of(handler, outcome)) is not None:
-                attempts = times if is_healthy or destination else [one for one in times if one[0] >= SLOW_FAILURE_US]
+                attempts = (
+                    times if is_healthy or destination else [timing for timing in times if timing[0] >= SLOW_FAILURE_US]
+                )
                 if attempts:
                     jobs.setdefault(destination, []).append(JobAttempts(handler, outcome, is_healthy, attempts))
         return jobs

@@ -111,8 +111,8 @@ class SweepView(Record):
     def is_whole(self) -> bool:
         """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
         skipped = self.disabled or self.stopped or self.invalid_periods or self.unconfirmed_tenants
-        kept = self.blocked or self.unreadable or self.held_without_hold
-        return self.ended_at is not None and self.cancelled_at is None and not (skipped or kept)
+        rows_remain = self.blocked or self.unreadable or self.held_without_hold
+        return self.ended_at is not None and self.cancelled_at is None and not (skipped or rows_remain)
 
     @property
     def open(self) -> int:

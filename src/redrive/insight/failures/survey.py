@@ -202,7 +202,7 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
 
 
 def _add_main_tenants(tx: Tx, groups: Sequence[Group], recent: Sequence[Success]) -> None:
-    """Where a handler succeeds, find out whether it does so for the tenants whose jobs have failed."""
+    """Add each main tenant's last success to the groups of handlers that have recent successes."""
     parts = [
         (group, tenant, backlog)
         for group in groups
