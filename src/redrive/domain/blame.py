@@ -98,7 +98,9 @@ class Streaks:
         refusals = sum(tally.throttled for tally in failed)
         is_overloaded = self._are_refusals_widespread(jobs, new) or (not is_narrow and refusals >= SEVERAL)
         may_slow = rules.enabled and (is_narrow or has_other_work or is_internal)
-        return Verdict(+counted, is_overloaded, [t for t in failed if may_slow and self._is_broken(rules, t)])
+        crowding = self._crowding(rules, now, jobs)
+        to_slow = [tally for tally in failed if may_slow and (tally in crowding or self._is_broken(rules, tally))]
+        return Verdict(+counted, is_overloaded, to_slow)
 
     def probe_interval_us(self, rules: BreakerRules, tally: JobTally, slowed_count: int) -> int:
         """Return the time between two slowed jobs, if the destination has ``slowed_count`` slowed streaks."""
@@ -134,6 +136,17 @@ class Streaks:
         refused = {tally.tenant for tally in jobs if tally.throttled} & {streak.tenant for streak in new}
         in_a_row = {streak.tenant for streak in new if streak.first_at > self.healthy_at}
         return bool(refused) and max(len(refused), len(in_a_row)) >= SEVERAL
+
+    def _crowding(self, rules: BreakerRules, now: int, jobs: Sequence[JobTally]) -> set[JobTally]:
+        """Return the slow failures, if several short streaks together occupy the slots as one long streak would."""
+        slow = {tally for tally in jobs if not tally.succeeded and tally.busy_us >= tally.failed * SLOW_FAILURE_US}
+        busy_us = [
+            streak.busy_us
+            for streak in self.active
+            if streak.busy_us >= SLOW_FAILURE_US and now - streak.last_at < rules.window_us
+        ]
+        is_crowded = len(busy_us) >= SEVERAL and sum(busy_us) >= rules.volume * SLOW_FAILURE_US
+        return slow if is_crowded and len(slow) > sum(tally.succeeded > 0 for tally in jobs) else set()
 
     def _first_failures(self, rules: BreakerRules, jobs: Sequence[JobTally]) -> Counter[str]:
         """Count by handler the failures that are within their tenant's part of the breaker's volume."""

@@ -7,7 +7,7 @@ it, every probe is another job, and the backlog finishes even if nothing resumes
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from redrive.domain.blame import FORGET_US, SEVERAL, SLOW_FAILURE_US, Streak, Streaks, Verdict
 from redrive.domain.breaker import BreakerRules
@@ -31,6 +31,14 @@ _MARGIN_US: Final = MINUTE
 _SAMPLED_TENANTS: Final = 20
 
 
+class _Backlog(NamedTuple):
+    tally: JobTally
+    streak: Streak
+    queue: tuple[int, ...]
+    jobs: Sequence[Sequence[int]]
+    """The seq, due time and deadline of each job."""
+
+
 def apply_results(tx: Tx, now: int, destination: str, jobs: Sequence[JobTally], rules: BreakerRules) -> Verdict:
     """Add a worker's results to a destination's streaks, slow or resume their jobs, and return the verdict."""
     prefer_index_scans(tx)
@@ -41,15 +49,14 @@ def apply_results(tx: Tx, now: int, destination: str, jobs: Sequence[JobTally], 
         _resume(tx, now, streaks)
         to_slow = sorted(verdict.to_slow, key=lambda tally: -tally.failed)[:_MAX_STREAKS]
         to_slow += list(_untried_types(tx, now, destination, streaks, to_slow))
+        backlogs = list(_lock_backlogs(tx, now, streaks, to_slow))
         slowed = {work for work, streak in streaks.by_work.items() if streak.slowed_at is not None}
-        slowed_count = len(slowed | {(tally.tenant, tally.handler) for tally in to_slow})
-        room = PAGE_SIZE
-        for position, tally in enumerate(to_slow):
-            streak = streaks.by_work[tally.tenant, tally.handler]
-            interval_us = streaks.probe_interval_us(rules, tally, slowed_count)
+        slowed_count = len(slowed | {(backlog.streak.tenant, backlog.streak.handler) for backlog in backlogs})
+        for position, backlog in enumerate(backlogs):
+            streak, interval_us = backlog.streak, streaks.probe_interval_us(rules, backlog.tally, slowed_count)
             if streak.slowed_at is None or streak.last_due_at < now:
-                streak.last_due_at = now - interval_us * position // len(to_slow)  # so that the streaks take turns
-            room -= _postpone(tx, now, streak, tally.failed_seq, interval_us, room)
+                streak.last_due_at = now - interval_us * position // len(backlogs)  # so that the streaks take turns
+            _postpone(tx, now, backlog, interval_us)
     return verdict
 
 
@@ -80,28 +87,32 @@ def _untried_types(
                     yield tally._replace(handler=handler, failed_seq=seq)
 
 
-def _postpone(tx: Tx, now: int, streak: Streak, sample_seq: int, interval_us: int, limit: int) -> int:
-    """Space out the next jobs in the queue of ``sample_seq``, and return their number.
+def _lock_backlogs(tx: Tx, now: int, streaks: Streaks, to_slow: Sequence[JobTally]) -> Iterator[_Backlog]:
+    """Lock a page of the jobs to postpone. A queue of only a few jobs is paced well enough by their retry policy."""
+    room = PAGE_SIZE
+    for tally in to_slow:
+        streak = streaks.by_work[tally.tenant, tally.handler]
+        for queue in tx.rows(sql("slowing_queue"), (tally.failed_seq,)):
+            jobs = tx.rows(sql("slowing_lock_due"), (*queue, SLOWING_REASON, room, now, _MARGIN_US))
+            if jobs and (len(jobs) >= min(SEVERAL, room) or streak.slowed_at is not None):
+                room -= len(jobs)
+                yield _Backlog(tally, streak, tuple(queue), jobs)
 
-    Every job keeps at least half of its remaining time.
-    """
-    due_times = {}
-    for queue in tx.rows(sql("slowing_queue"), (sample_seq,)):
-        rows = tx.rows(sql("slowing_lock_due"), (*queue, SLOWING_REASON, limit, now, _MARGIN_US))
-        if len(rows) < min(SEVERAL, limit) and streak.slowed_at is None:
-            break  # a few jobs are paced well enough by their retry policy
-        for position, (seq, available_at, deadline_at) in enumerate(rows):
-            due_at, longest_us = streak.last_due_at + interval_us, (deadline_at - now) // 2
-            if due_at > now + longest_us:
-                due_at = now + longest_us - longest_us // 2 * position // len(rows)
-            elif due_at > available_at:
-                streak.last_due_at = due_at
-            if due_at > available_at:
-                due_times[seq] = due_at
-        if due_times:
-            streak.slowed_at, streak.queues = streak.slowed_at or now, tuple(sorted({*streak.queues, tuple(queue)}))
-            reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=SLOWING_REASON)
-    return len(due_times)
+
+def _postpone(tx: Tx, now: int, backlog: _Backlog, interval_us: int) -> None:
+    """Space out a backlog's jobs. Each keeps at least half of its remaining time."""
+    streak, due_times = backlog.streak, {}
+    for position, (seq, available_at, deadline_at) in enumerate(backlog.jobs):
+        due_at, longest_us = streak.last_due_at + interval_us, (deadline_at - now) // 2
+        if due_at > now + longest_us:
+            due_at = now + longest_us - longest_us // 2 * position // len(backlog.jobs)
+        elif due_at > available_at:
+            streak.last_due_at = due_at
+        if due_at > available_at:
+            due_times[seq] = due_at
+    if due_times:
+        streak.slowed_at, streak.queues = streak.slowed_at or now, tuple(sorted({*streak.queues, backlog.queue}))
+        reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=SLOWING_REASON)
 
 
 def _resume(tx: Tx, now: int, streaks: Streaks) -> bool:
