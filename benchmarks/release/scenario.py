@@ -29,18 +29,18 @@ TITLES = {
 
 
 class Versions:
-    """One long-lived process and ledger for each version and database."""
+    """One long-lived process and ledger for each version, database and mode of the ``child`` module."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, child: str = "benchmarks.release.child", count: int = JOBS) -> None:
         sources = prepare_sources(RELEASE_COMMIT, context.folder)
-        self._context = context
+        self._context, self._child, self._count = context, child, context.scaled(count)
         self._sources = {"current": sources["current"], "release": sources["baseline"]}
-        self._children: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
+        self._children: dict[tuple[str, str, str], subprocess.Popen[bytes]] = {}
 
-    def measure(self, database: str, version: str) -> Figures:
-        if (database, version) not in self._children:
-            self._children[database, version] = self._start(database, version)
-        child, source = self._children[database, version], self._sources[version]
+    def measure(self, database: str, version: str, mode: str = "") -> Figures:
+        if (database, version, mode) not in self._children:
+            self._children[database, version, mode] = self._start(database, version, mode)
+        child, source = self._children[database, version, mode], self._sources[version]
         assert child.stdin is not None
         assert child.stdout is not None
         child.stdin.write(b"\n")
@@ -50,10 +50,10 @@ class Versions:
         source.check_imported(figures["module"])
         return figures
 
-    def _start(self, database: str, version: str) -> subprocess.Popen[bytes]:
+    def _start(self, database: str, version: str, mode: str) -> subprocess.Popen[bytes]:
         context = self._context
         url = context.stack.enter_context(context.ledger_url(database))
-        command = [sys.executable, "-m", "benchmarks.release.child", url, str(context.scaled(JOBS))]
+        command = [sys.executable, "-m", self._child, url, str(self._count), mode]
         env = environment(PYTHONPATH=self._sources[version].python_path)
         child = subprocess.Popen(
             command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, cwd=context.folder

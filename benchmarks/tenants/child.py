@@ -1,0 +1,116 @@
+"""Fill a ledger with many tenants, then print one round's figures as JSON for each line of input.
+
+The arguments are an empty database's URL, the number of tenants, and ``idle`` or ``busy``.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import psycopg
+
+import redrive
+from benchmarks.scenario import Figures
+from benchmarks.support.noop_jobs import application, drain_rate, enqueue_rate
+from redrive import UNIQUE, JobSpec, Permanent, Redrive
+from redrive.domain.gates import Gate, GateKind
+from redrive.insight.status_report import read_status
+
+THROTTLED = [f"throttled-{number}" for number in range(300)]
+SETTLE_S, IDLE_S = 20, 60
+
+
+class AlertReceiver(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response_only(204)
+        self.end_headers()
+
+
+def enqueue(app: Redrive, handler: str, tenants: list[str]) -> None:
+    enqueue_rate(app, (JobSpec(handler, {}, key=UNIQUE, tenant=tenant) for tenant in tenants))
+
+
+def fill(app: Redrive, tenants: list[str]) -> None:
+    """Give each tenant a finished job, and one in 100 a dead letter."""
+
+    @app.handler("rejected")
+    async def rejected(context: object, payload: object) -> None:
+        raise Permanent("the order does not exist")
+
+    app.init()
+    enqueue(app, "noop", tenants)
+    enqueue(app, "rejected", tenants[::100])
+    app.run(burst=True)
+    if not app.url.startswith("sqlite"):
+        with psycopg.connect(app.url, autocommit=True) as connection:
+            connection.execute("VACUUM (ANALYZE)")
+
+
+def throttle(app: Redrive) -> None:
+    for tenant in THROTTLED:
+        app.limits.set(Gate(GateKind.TENANT, tenant), rate="1/h", burst=1)
+    enqueue(app, "noop", THROTTLED * 3)
+    app.run(burst=True)
+
+
+def status_ms(app: Redrive) -> float:
+    started_at = time.perf_counter()
+    read_status(app.ledger, 20)
+    return (time.perf_counter() - started_at) * 1000
+
+
+def busy(app: Redrive, tenants: list[str]) -> Figures:
+    """Measure ``status`` and the drain rate beside throttled tenants."""
+    figures = {"status": status_ms(app)}
+    enqueue(app, "noop", tenants)
+    figures["backlog_status"] = status_ms(app)
+    figures["drain"] = drain_rate(app, len(tenants))
+    app.limits.set(Gate(GateKind.HANDLER, "noop"), concurrency=20)
+    enqueue(app, "noop", tenants[::10])
+    figures["limited_drain"] = drain_rate(app, len(tenants[::10]))
+    app.limits.set(Gate(GateKind.HANDLER, "noop"), concurrency=None)
+    return figures
+
+
+def idle(url: str) -> Figures:
+    """Measure a worker that has alerts configured, and nothing to run."""
+
+    def measure_cpu_ms() -> float:
+        time.sleep(SETTLE_S)
+        before_s = time.process_time()
+        time.sleep(IDLE_S)
+        used_s = time.process_time() - before_s
+        os.kill(os.getpid(), signal.SIGTERM)
+        return used_s * 1000
+
+    receiver = HTTPServer(("127.0.0.1", 0), AlertReceiver)
+    threading.Thread(target=receiver.serve_forever, args=(None,), daemon=True).start()
+    with application(url, alerts=f"http://127.0.0.1:{receiver.server_port}") as app, ThreadPoolExecutor() as pool:
+        cpu_ms = pool.submit(measure_cpu_ms)
+        app.run()
+        return {"cpu_ms": cpu_ms.result()}
+
+
+def main(url: str, count: int, *, is_idle: bool) -> None:
+    tenants = [f"tenant-{number}" for number in range(count)]
+    with application(url) as app:
+        fill(app, tenants)
+        if not is_idle:
+            throttle(app)
+        for _ in sys.stdin:
+            figures = idle(url) if is_idle else busy(app, tenants)
+            print(json.dumps({"module": redrive.__file__, **figures}), flush=True)
+
+
+if __name__ == "__main__":
+    logging.disable()
+    main(sys.argv[1], int(sys.argv[2]), is_idle=sys.argv[3] == "idle")

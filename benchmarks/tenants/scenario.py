@@ -1,0 +1,36 @@
+"""The cost of watching and limiting 10,000 tenants on PostgreSQL, against the last release."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from benchmarks.release.scenario import RELEASE, Versions
+from benchmarks.saas.conditions import TENANTS
+from benchmarks.scenario import Row, Scenario
+
+MILLISECONDS = "{:,.0f} ms"
+busy_row = partial(Row, workload="busy_current", baseline="busy_release", baseline_title=RELEASE)
+idle_row = partial(Row, workload="idle_current", baseline="idle_release", baseline_title=RELEASE)
+
+SCENARIO = Scenario(
+    rows=[
+        busy_row("status", "`status` with 300 throttled tenants", figure="status", format=MILLISECONDS, at_most=1.1),
+        busy_row(
+            "backlog_status",
+            "The same, with a job per tenant",
+            figure="backlog_status",
+            format=MILLISECONDS,
+            at_most=1.1,
+        ),
+        busy_row("drain", "No-op jobs beside 300 throttled tenants", figure="drain", at_least=0.9),
+        busy_row("limited_drain", "The same, under a full concurrency limit", figure="limited_drain", at_least=0.9),
+        idle_row("idle", "An idle worker's CPU time per minute", figure="cpu_ms", format=MILLISECONDS, at_most=1.1),
+    ],
+    workloads={
+        f"{mode}_{version}": partial(Versions.measure, database="postgres", version=version, mode=mode)
+        for mode in ("busy", "idle")
+        for version in ("current", "release")
+    },
+    setup=partial(Versions, child="benchmarks.tenants.child", count=TENANTS),
+    runs=5,
+)
