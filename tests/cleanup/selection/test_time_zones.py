@@ -190,6 +190,9 @@ def make_ending(swept: Swept) -> None:
             "CREATE FUNCTION end_of(n bigint) RETURNS timestamptz STABLE LANGUAGE plpgsql"
             " AS 'BEGIN RETURN (SELECT until FROM line WHERE id = n); END'",
             "CREATE FUNCTION is_over(t timestamp) RETURNS boolean STABLE LANGUAGE sql AS 'SELECT t < now()'",
+            "CREATE OPERATOR @@@ (RIGHTARG = bigint, FUNCTION = end_of)",
+            "CREATE VIEW by_operator AS SELECT id FROM note WHERE (@@@ id) < now()",
+            "CREATE VIEW by_row AS SELECT id FROM line l WHERE split_part(l::text, '\"', 4) < now()::text",
         )
 
 
@@ -202,6 +205,11 @@ INDIRECT = {
     "age": {"expires": "end_of(id)"},
     "row_hold": {"holds": {"where": IS_OPEN}},
     "hold_table": {"holds": {"table": "hold", "object": "note", "where": "end_of(note) > now()"}},
+    "whole_row": {"where": "split_part(note::text, '\"', 4)::timestamp < now()"},
+    "row_alias": {"where": "id IN (SELECT id FROM line l WHERE split_part(l::text, '\"', 4)::timestamp < seen)"},
+    "row_in_view": {"where": "id IN (TABLE by_row)"},
+    "operator": {"where": "(@@@ id) < now()"},
+    "operator_in_view": {"where": "id IN (TABLE by_operator)"},
     "declared": {"where": "is_over(until)", "timezone": WEST},
 }
 

@@ -15,6 +15,7 @@ from redrive.errors import ConfigError
 
 _NAME: Final = re.compile(r"""(?:"([^"]+)"|([\w$]++))(?!"?\s+(?:is\s+(?:not\s+)?null\b|at\s+time\s+zone\s+'))""", re.I)
 """A name, unless it is only tested for NULL or given a zone."""
+_QUALIFIER: Final = re.compile(r'(?:"[^"]+"|[\w$]+)\.(?=[\w"])')
 _RELATIVE_TIME: Final = re.compile(r"(?:[<>]=?|\b(?:date|timestamp))\s*'(?:now|today|tomorrow|yesterday)'", re.I)
 """A literal that PostgreSQL converts to a time while it parses the statement."""
 
@@ -37,6 +38,7 @@ def _names(sql: str) -> set[str]:
 def _depends_on_zone(db: Connection, table: str, sql: str) -> bool:
     names = _names(sql)
     parameters = {"table": quote_table(table), "names": list(names), "has_subquery": bool(names & {"select", "table"})}
+    parameters |= {"sql": sql, "whole_rows": list(_names(_QUALIFIER.sub("", sql)))}
     usage = db.execute(statement("zone_dependencies"), parameters).one()
     # PostgreSQL prunes partitions when a statement starts, still in UTC. A function's statements start later.
     if usage.reads_partition_key and (usage.calls_function or reads_clock(usage.views, is_postgres=True)):
@@ -47,7 +49,8 @@ def _depends_on_zone(db: Connection, table: str, sql: str) -> bool:
         message = f"({sql}) on {table} has a literal such as 'today', which is always read in UTC"
         raise ConfigError(message, param="where", hint="use now() or current_date instead")
     parses_time = usage.reads_text and TIME_CAST.search(f"{sql} {usage.views}")
-    return bool(usage.reads_local_time or usage.calls_function or parses_time)
+    view_reads_whole_row = ".*" in usage.views  # PostgreSQL expands every other asterisk
+    return bool(usage.may_read_local_time or view_reads_whole_row or usage.calls_function or parses_time)
 
 
 def _check_sqlite_views(db: Connection, table: str, sql: str) -> None:

@@ -24,8 +24,10 @@ FROM generate_series(now(), now() - interval '30 years', interval '-1 month') AS
 
 -- name: zone_dependencies (postgres)
 -- What SQL on :table can reach by :names, directly or through views. The body of a function may read anything.
+-- Each of :whole_rows may be read without naming its columns. Operators are found in the text of :sql.
 WITH RECURSIVE used (catalog, object, part) AS (
     SELECT tableoid, oid, 0 FROM pg_proc WHERE proname = ANY(CAST(:names AS name[]))
+    UNION SELECT tableoid, oid, 0 FROM pg_operator WHERE strpos(:sql, oprname) > 0
     UNION SELECT c.tableoid, c.oid, attnum
     FROM pg_class c LEFT JOIN pg_attribute ON attrelid = c.oid AND attname = ANY(CAST(:names AS name[]))
     WHERE c.oid = to_regclass(:table) OR (:has_subquery AND relname = ANY(CAST(:names AS name[])))
@@ -33,13 +35,19 @@ WITH RECURSIVE used (catalog, object, part) AS (
     FROM used JOIN pg_rewrite r ON catalog = 'pg_class'::regclass AND ev_class = object AND ev_type = '1'
     JOIN pg_depend ON classid = r.tableoid AND objid = r.oid
 )
-SELECT bool_or(lacks_zone) AS reads_local_time, bool_or(typcategory IN ('S', 'U')) AS reads_text,
+SELECT bool_or(lacks_zone AND attnum = part) AS reads_local_time, bool_or(lacks_zone) AS may_read_local_time,
+    bool_or(typcategory IN ('S', 'U')) AS reads_text,
     bool_or(lanname NOT IN ('c', 'internal') AND pronamespace <> 'pg_catalog'::regnamespace) AS calls_function,
-    bool_or(lacks_zone AND object <> to_regclass(:table) AND attnum = ANY(partattrs)) AS reads_partition_key,
+    bool_or(lacks_zone AND attnum = part AND object <> to_regclass(:table) AND attnum = ANY(partattrs))
+        AS reads_partition_key,
     coalesce(string_agg(DISTINCT pg_get_viewdef(object), ' '), '') AS views
 FROM used
-LEFT JOIN (pg_proc p JOIN pg_language l ON l.oid = prolang) ON (catalog, object) = (p.tableoid, p.oid)
-LEFT JOIN pg_attribute ON catalog = 'pg_class'::regclass AND (attrelid, attnum) = (object, part)
+LEFT JOIN pg_operator o ON (catalog, object) = (o.tableoid, o.oid)
+LEFT JOIN (pg_proc p JOIN pg_language l ON l.oid = prolang)
+    ON p.oid = CASE WHEN catalog = 'pg_proc'::regclass THEN object ELSE CAST(oprcode AS oid) END
+LEFT JOIN pg_class c ON (catalog, object) = (c.tableoid, c.oid)
+LEFT JOIN pg_attribute ON attrelid = c.oid
+    AND (attnum = part OR (attnum > 0 AND relname = ANY(CAST(:whole_rows AS name[]))))
 LEFT JOIN pg_partitioned_table ON partrelid = attrelid
 LEFT JOIN pg_type t ON t.oid = atttypid,
 LATERAL (SELECT typcategory = 'C' OR typoutput IN ('timestamp_out'::regproc, 'date_out'::regproc, 'time_out'::regproc)
