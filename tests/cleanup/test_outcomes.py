@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import ARCHIVED, add_notes, run_sweep, upkeep
 from tests.cleanup.model_tables import NOTES
 from tests.support.swept_support import HOLDS, Swept
 
-from redrive import Redrive
+from redrive import Redrive, Retry, Snooze
 from redrive.domain.gates import Gate, GateKind
 from redrive.testing.clock import Clock
 
@@ -124,3 +125,62 @@ def test_rows_in_an_earlier_date_format_are_counted(swept: Swept, old: str, new:
         assert [entry.stops for entry in app.sweeps.check() if "note.at cannot be read" in entry.what] == [False]
         scheduled_sweep(app, clock)
         assert (app.sweeps.latest("notes")[0].unreadable, len(incidents(app))) == (5, 1)
+
+
+def work(app: Redrive, clock: Clock, minutes: int) -> None:
+    for _ in range(minutes):
+        clock.advance("1m")
+        app.run(burst=True)
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("cause", ["retrying", "snoozing", "cancelled", "expired", "rescheduled"])
+@pytest.mark.full_except("retrying-sqlite", "rescheduled-sqlite")
+def test_sweep_without_progress_is_an_incident(swept: Swept, cause: str) -> None:
+    swept.make()
+    add_notes(swept, 1)
+
+    def delete(*args: Any) -> None:
+        raise Snooze("50s") if cause in ("snoozing", "rescheduled") else Retry(after="50s")
+
+    clock, options = Clock(), {"max_age": "2m"} if cause == "expired" else {}
+    with swept.app(clock, notes={**NOTES, "function": delete, **options}) as app:
+        scheduled_sweep(app, clock)
+        if cause == "cancelled":
+            app.cancel(next(app.sweeps.tenants(app.sweeps.latest()[0].id)).delivery, reason="mistake")
+        for minute in range(5):
+            assert minute > 2 or not incidents(app)
+            work(app, clock, 1)
+            if cause == "rescheduled":
+                scheduled_sweep(app, clock)
+        assert incidents(app)
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("scope", [Gate(GateKind.TENANT, "acme"), Gate(GateKind.DESTINATION, "notes")], ids=str)
+def test_paused_sweep_is_no_incident_even_after_a_failure(swept: Swept, scope: Gate) -> None:
+    swept.make()
+    add_notes(swept, 1)
+
+    def delete(*args: Any) -> None:
+        raise Retry(after="30m")
+
+    clock = Clock()
+    with swept.app(clock, notes={**NOTES, "function": delete}) as app:
+        scheduled_sweep(app, clock)
+        app.operations.pausing.pause(scope, reason="investigating")
+        work(app, clock, 6)
+        assert not incidents(app)
+
+
+@pytest.mark.parametrize("rate", ["1/m", "6/h"])
+@pytest.mark.full_except("sqlite-6/h", "postgres-1/m")
+def test_slow_sweep_is_no_incident(swept: Swept, rate: str) -> None:
+    swept.make()
+    add_notes(swept, *range(20))
+    clock = Clock()
+    with swept.app(clock, notes={**NOTES, "rate": rate}) as app:
+        scheduled_sweep(app, clock)
+        work(app, clock, 8)
+        assert swept.notes()
+        assert not incidents(app)

@@ -12,6 +12,7 @@ from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.listing import build_status
 from redrive.cleanup.reports.report import Standing, SweepView, latest_complete
+from redrive.cleanup.reports.stalls import find_stalled_sweep
 from redrive.cleanup.selection.target import SweptDatabases, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
 from redrive.domain.units import MINUTE
@@ -37,7 +38,7 @@ class OutcomeTracker:
 
         def expect(outcome: SweepOutcome, now: int) -> SweepOutcome:
             if outcome.due_at is None:
-                return SweepOutcome(policy.name, due_at)
+                return SweepOutcome(policy.name, due_at, first_due_at=due_at)
             return outcome._replace(due_at=max(due_at, outcome.due_at))
 
         self.review([policy])  # the previous sweep may have ended since the last review
@@ -60,18 +61,19 @@ class OutcomeTracker:
                     self._readiness.review(policy)
                 continue
             try:
-                self._review_sweeps(policy, outcome.due_at)
+                self._review_sweeps(policy, outcome.due_at, outcome.first_due_at or outcome.due_at)
             except RedriveError as exc:
                 self._record_error(policy, "cannot be read", exc, keeps_problem=True)
 
     @translate_errors()
-    def _review_sweeps(self, policy: RetentionPolicy, due_at: int) -> None:
+    def _review_sweeps(self, policy: RetentionPolicy, due_at: int, first_due_at: int) -> None:
         sweeps = sa.select(SWEEP).where(SWEEP.c.policy == policy.name, SWEEP.c.due_at >= due_at)
         target = self._targets.for_policy(policy)
         with target.read_transaction(statement_ms=policy.statement_timeout, snapshot=True) as db:
             is_complete = latest_complete(db, policy.name, since_at=due_at) is not None
             row = None if is_complete else db.execute(sweeps.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
             sweep = None if row is None else build_status(db, row, self._delivery_state)
+            stalled = None if is_complete else find_stalled_sweep(db, self._ledger(), policy, first_due_at)
 
         def change(outcome: SweepOutcome, now: int) -> SweepOutcome | None:
             if outcome.due_at != due_at:  # another process has ended it, or has started a later sweep
@@ -81,8 +83,12 @@ class OutcomeTracker:
             if sweep is not None and (sweep.problem is not None or sweep.ended_at is not None):
                 may_recover = sweep.ended_at is None and sweep.cancelled_at is None and not sweep.awaits_confirmation
                 return outcome.with_problem(_summarize(sweep), now + (RETRY_GRACE_US if may_recover else 0), sweep.id)
+            if stalled is not None:
+                return outcome.with_problem(f"{stalled} has stopped making progress", now + RETRY_GRACE_US, stalled)
             is_running = sweep is not None and sweep.admitted_at is not None
-            return SweepOutcome(policy.name, due_at) if is_running and not outcome.has_problem(now) else outcome
+            return (
+                outcome._replace(problem=None, sweep=None) if is_running and not outcome.has_problem(now) else outcome
+            )
 
         update_outcome(self._ledger(), policy.name, change)
 

@@ -31,6 +31,8 @@ class SweepOutcome(NamedTuple):
     problem: str | None = None
     since_at: int = 0
     """When the problem begins to count. It is in the future while a retry may still fix the problem."""
+    first_due_at: int | None = None
+    """The time of the first scheduled sweep since the last complete one."""
     reviewed_at: int = 0
 
     def has_problem(self, now: int) -> bool:
