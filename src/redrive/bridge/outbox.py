@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -48,6 +48,8 @@ class Outbox:
     def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
         self.name = settings.handler
         self.envelope_versions = envelope_versions(settings) | copy_versions(settings)
+        self.refusal: Callable[[Lease], Awaitable[Outcome | None]] | None = None
+        """Returns an outcome if a message must not be published."""
         self._settings = settings
         self._outboxes = outboxes
         """The publishers of all queues, by handler name. A replayed message may have to go to another queue."""
@@ -72,6 +74,8 @@ class Outbox:
         except (Undecodable, InvalidInput) as error:
             _log.error("%s: %s", delivery_id, error)
             return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
+        if self.refusal is not None and (refusal := await self.refusal(lease)) is not None:
+            return refusal
         outbox = self
         if message.origin is not None:
             origin = await self._resolve_origin(lease, message)

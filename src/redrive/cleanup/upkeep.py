@@ -18,6 +18,7 @@ from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.expiry import ArchiveExpiry
 from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pauses
 from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.tenant_kinds import ambiguous_names, separate_tenant
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.policies.policy import RetentionPolicy
@@ -124,6 +125,13 @@ class SweepMaintenance:
         """Record the policy's overdue work for health reports, and return whether it has any."""
         with target.read_transaction(statement_ms=policy.statement_timeout) as db:
             by_tenant = list(find_overdue(db, policy.name, partial(self._read_pauses, policy)))
+            # Paused records keep their name, so that a preview of resuming the tenant lists them.
+            names = {name for name, overdue in by_tenant if not overdue.pause}
+            ambiguous = ambiguous_names(db, self._known.configured.values(), names) if names else ()
+        by_tenant = [
+            (separate_tenant(name) if name in ambiguous and not overdue.pause else name, overdue)
+            for name, overdue in by_tenant
+        ]
         record_overdue(self._ledger(), policy.name, by_tenant)
         for pause in {overdue.pause for _, overdue in by_tenant if overdue.pause}:
             self._warn(policy, f"archives are not erased while {pause} is paused")

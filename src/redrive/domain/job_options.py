@@ -44,6 +44,8 @@ class JobOptions(NamedTuple):
     """A consumed message's headers and properties, from :func:`redrive.domain.message.encode_metadata`."""
     reuse_check: str | None = None
     """For an ``after_delete`` job, when its values were checked for reuse, and how to check them again."""
+    swept_tenant: str | None = None
+    """The tenant whose rows a sweep's job concerns, if the job is stored under another name."""
 
     @property
     def named_pool(self) -> str | None:

@@ -9,6 +9,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
+from redrive.cleanup.archives.tenant_kinds import separate_tenant
 from redrive.cleanup.database.archive_tables import OUTBOX, are_installed
 from redrive.cleanup.database.tables import PARTITION
 from redrive.cleanup.runs.positions import close_tenant_partitions
@@ -24,6 +25,8 @@ _REASONS: Final = {
     "other names, such as its projects' IDs; erase each with redrive sweep erase NAME --policy POLICY",
     "ambiguous_archive": "the name fits several kinds of tenant, such as an organisation and a project; if this "
     "policy's tenant column identifies the erased tenant, run redrive sweep erase TENANT --policy POLICY",
+    "ambiguous_jobs": "the name fits several kinds of tenant, so its sweeps continue, and their jobs stay under this "
+    "separate tenant; once they have ended, erase that tenant too",
     "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
 }
 
@@ -44,6 +47,9 @@ class TenantArchives:
         erasure = ArchiveErasure(self._known, tenant, is_customer=True)
         for target in erasure.databases:
             with erasure.reporting_problems():
+                with target.read_transaction() as db:
+                    if erasure.is_ambiguous(db):
+                        continue
                 close_tenant_partitions(target, erasure.notations, self._now())
         return _step_result(erasure, erasure.run(preview=False, time_limit_s=_CALL_S))
 
@@ -52,13 +58,15 @@ def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> Erasu
     counts = {"archived_records": report.erased}
     if erasure.has_more:
         return ErasureStepResult(counts=counts, done=False)
-    partition_count, policies = 0, set[str]()
+    partition_count, policies, is_ambiguous = 0, set[str](), False
     for target in erasure.databases:
         with erasure.reporting_problems(), target.read_transaction() as db:
             partition_count += (
                 db.scalar(sa.select(sa.func.count()).where(PARTITION.c.tenant.in_(erasure.notations))) or 0
             )
-            if are_installed(db):
+            if erasure.is_ambiguous(db):
+                is_ambiguous = True
+            elif are_installed(db):
                 policies.update(db.scalars(sa.select(OUTBOX.c.policy).where(OUTBOX.c.tenant.in_(erasure.notations))))
     obstacles = [f"the archives: {problem}" for problem in dict.fromkeys(erasure.problems)]
     if policies:
@@ -69,13 +77,15 @@ def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> Erasu
     ]
     return ErasureStepResult(
         counts=counts,
-        remaining=[entry for entry in (*abandoned, *_remainders(report, partition_count)) if entry.count != 0],
+        remaining=[
+            entry for entry in (*abandoned, *_remainders(report, partition_count, is_ambiguous)) if entry.count != 0
+        ],
         done=not obstacles,
         waiting_for="; ".join(obstacles) or None,
     )
 
 
-def _remainders(report: ArchiveErasureReport, partition_count: int) -> Iterator[ErasureRemainder]:
+def _remainders(report: ArchiveErasureReport, partition_count: int, is_ambiguous: bool) -> Iterator[ErasureRemainder]:
     def remainder(kind: str, count: int | None, name: str | None = None) -> ErasureRemainder:
         return ErasureRemainder(kind=kind, count=count, reason=_REASONS[kind], name=name)
 
@@ -85,4 +95,6 @@ def _remainders(report: ArchiveErasureReport, partition_count: int) -> Iterator[
     yield from (remainder("shared_archive", None, policy) for policy in report.shared_policies)
     yield from (remainder("other_tenant_archive", None, policy) for policy in report.other_tenant_policies)
     yield from (remainder("ambiguous_archive", None, policy) for policy in report.ambiguous_policies)
+    if is_ambiguous:
+        yield remainder("ambiguous_jobs", None, separate_tenant(report.tenant))
     yield remainder("sweep_receipts", partition_count)

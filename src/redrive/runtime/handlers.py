@@ -51,7 +51,7 @@ async def open_handlers(
     """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
     jobs = wrap_jobs(app)
     for job in jobs.values():  # the cleanup code is imported only when a job needs it
-        job.screen = lambda lease, stamp: app.cleanup_policies.late_jobs.screen(lease, stamp)
+        job.screen = lambda lease: app.cleanup_policies.late_jobs.screen(lease)
     destination_cache = DestinationCache(
         app.ledger, app.address_policy, signing=app.signing, endpoint_policy=app.endpoint_address_policy
     )
@@ -60,6 +60,8 @@ async def open_handlers(
         open_outboxes(app.queues.values(), app.ledger) as outboxes,
         isolated_handlers(app, jobs, child_command) as isolated,
     ):
+        for name, outbox in outboxes.items():
+            outbox.refusal = jobs[name].refusal
         handlers: dict[str, Handler] = {**jobs, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender)
         runs, queues = app.worker_settings.runs, {name: job.django_queues for name, job in jobs.items()}

@@ -10,6 +10,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.tenant_kinds import job_separator
 from redrive.cleanup.deletion.cleaner import UnknownPolicy, defer_to_other_worker
 from redrive.cleanup.outcomes import OutcomeTracker
 from redrive.cleanup.policies.options import parse_policies
@@ -190,7 +191,8 @@ class CleanupPolicies(ReportsWrongTypes):
     def _queue(self, partitions: Sequence[SweepPartition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
         app, first_partition = self._app, partitions[0]
-        retry_policy = _retry_policy(self._policies[first_partition.policy])
+        policy = self._policies[first_partition.policy]
+        separate = job_separator(self.target(policy.name), policy, {partition.tenant for partition in partitions})
         payload = {"policy": first_partition.policy, "sweep": first_partition.sweep}
         spec = JobSpec(
             HANDLER,
@@ -198,12 +200,12 @@ class CleanupPolicies(ReportsWrongTypes):
             first_partition.key,
             first_partition.label,
             destination=first_partition.policy,
-            policy=retry_policy,
+            policy=_retry_policy(policy),
         )
         template = prepare_job(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
         app.accept(
             [
-                template._replace(delivery_id=partition.id, tenant=partition.label, key_text=partition.key)
+                separate(template._replace(delivery_id=partition.id, tenant=partition.label, key_text=partition.key))
                 for partition in partitions
             ]
         )

@@ -107,7 +107,7 @@ class Context:
     @property
     def tenant(self) -> str:
         """The tenant that owns the job."""
-        return self._lease.tenant
+        return options_of(self._lease.options).swept_tenant or self._lease.tenant
 
     @property
     def scope(self) -> str | None:

@@ -164,8 +164,8 @@ class JobHandler:
         """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
         self.on_final_error: Callable[[str, BaseException], None] | None = None
         """Receives the delivery ID and the exception of an attempt that will not be retried."""
-        self.screen: Callable[[Lease, str], Awaitable[Outcome | None]] | None = None
-        """Given a job's ``reuse_check`` option, returns an outcome if the job must not start."""
+        self.screen: Callable[[Lease], Awaitable[Outcome | None]] | None = None
+        """Returns an outcome if a job that a sweep has enqueued must not start."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -215,7 +215,7 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return _UNDECODABLE
-        if lease.options is not None and (refusal := await self._screen(lease)) is not None:
+        if lease.options is not None and (refusal := await self.refusal(lease)) is not None:
             return refusal
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
@@ -234,12 +234,13 @@ class JobHandler:
             if context._has_progress and self._control is not None:
                 await self._control.flush_progress(lease)
 
-    async def _screen(self, lease: Lease) -> Outcome | None:
-        """Return the outcome of a job that its reuse check stops, or that was paused during a slow check."""
-        if self.screen is None or (stamp := options_of(lease.options).reuse_check) is None:
+    async def refusal(self, lease: Lease) -> Outcome | None:
+        """Return the outcome of a job that :attr:`screen` stops, or that was paused during a slow check."""
+        options = options_of(lease.options)
+        if self.screen is None or not (options.reuse_check or options.swept_tenant):
             return None
         recheck_at = time.monotonic() + RECHECK_AFTER_S
-        if (refusal := await self.screen(lease, stamp)) is not None or time.monotonic() < recheck_at:
+        if (refusal := await self.screen(lease)) is not None or time.monotonic() < recheck_at:
             return refusal
         return THROTTLED if await to_daemon_thread(self.is_stopped, lease) else None
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_lines, add_notes, blocked, end_undo_period, run_sweep, upkeep
+from tests.support.broker_rig import connect, new_queue
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Permanent, Redrive, Retry
@@ -256,6 +257,25 @@ def test_late_jobs_share_a_second_check_and_a_released_one_runs(swept: Swept, de
         clock.offset_us += HOUR
         app.run(burst=True)
         assert removed.count("f12") == 1
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_late_message_is_checked_before_it_is_published(swept: Swept, request: pytest.FixtureRequest) -> None:
+    add_files(swept)
+    clock, queue = Clock(), new_queue(request, "redis-stream")
+    cleanup = {"notes": {**FILES, "database": swept.url, "after_delete": {**JOB, "handler": "queue.files"}}}
+    with Redrive(swept.ledger, cleanup=cleanup, queues={"files": queue}, clock=clock) as app, connect(queue) as broker:
+        app.init()
+        app.sweeps.install()
+        broker.setup()
+        enqueue_jobs(swept, app)
+        upload_again(swept, 1)
+        clock.offset_us += HOUR
+        app.run(burst=True)
+        assert broker.depth().ready == 1
+        app.resume(*withheld(app), reason="checked")
+        app.run(burst=True)
+        assert [item.message.body for item in broker.take(2)] == [b'{"path":"f2"}', b'{"path":"f1"}']
 
 
 def test_second_check_expires_too(swept: Swept) -> None:

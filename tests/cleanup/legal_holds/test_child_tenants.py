@@ -16,9 +16,14 @@ from tests.support.swept_support import Swept
 
 from redrive import Redrive
 from redrive.api import Api
+from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
+from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.errors import InvalidInput, NotFound
+from redrive.domain.gates import Gate, GateKind
+from redrive.errors import Forbidden, InvalidInput, NotFound
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.testing.clock import Clock
 
 pytestmark = pytest.mark.slow
 PROJECTS = {**NOTES, "table": "project", "tenant": "org"}
@@ -149,3 +154,97 @@ def test_one_kind_of_tenant_is_erased_under_any_column_name(swept: Swept, refere
         for policy in ("media", "projects"):
             run_sweep(app, policy)
         assert app.erase_tenant("7", reason="closed").counts["archived_records"] == 2
+
+
+@contextmanager
+def project_files(swept: Swept, clock: Clock) -> Iterator[tuple[Redrive, list[tuple[str, str]]]]:
+    """Project 7 of organisation 8 has an expired file. Also yield the tenant and path of each job that runs."""
+    table(swept, "project", f"{ID}, org INTEGER, at {swept.time}", (1, 7, OLD), (7, 8, OLD))
+    columns = f"{ID}, project INTEGER REFERENCES project {CASCADE}, at {swept.time}, path TEXT"
+    table(swept, "media", columns, (70, 7, OLD, "secret"))
+    job, removed = {"handler": "remove", "columns": ["path"]}, []
+    media = {**NOTES, "table": "media", "tenant": "project", "archive": "30d", "after_delete": job}
+    swept.ledger = swept.url
+    with swept.app(clock, projects=PROJECTS, media=media) as app:
+        app.handler("remove")(lambda context, payload: removed.append((context.tenant, payload["path"])))
+        yield app, removed
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+@pytest.mark.full_except("sqlite-True", "postgres-False")
+def test_token_of_an_organisation_cannot_reach_the_jobs_of_a_project_with_its_id(swept: Swept, is_reused: bool) -> None:
+    with project_files(swept, clock := Clock()) as (app, removed):
+        sweep = run_sweep(app, "media")
+        end_undo_period(swept)
+        upkeep(app)
+        if is_reused:
+            swept.do("INSERT INTO media VALUES (71, 7, '2999-01-01', 'secret')")
+        clock.advance("1h")
+        app.run(burst=True)
+        jobs = app.operations.search(DeliveryFilter()).items
+        assert (len(jobs), removed) == ((3, []) if is_reused else (2, [("7", "secret")]))
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
+        try:
+            with Client(server.address, app.tokens.create("ada", Role.OPERATOR, tenants=["7"])[0]) as client:
+                with pytest.raises(Forbidden):
+                    client.sweeps.show(sweep)
+                assert not client.operations.search(DeliveryFilter(tenant="7")).items
+                for job in jobs:
+                    by_key = DeliveryFilter(tenant="7", handler=job.handler, key=job.key)
+                    assert not client.operations.search(by_key).items
+                    with pytest.raises(NotFound):
+                        client.operations.show(job.id)
+        finally:
+            server.close()
+        assert app.operations.verify().ok
+
+
+@pytest.mark.full_except("sqlite")
+def test_erasing_an_organisation_does_not_stop_the_sweep_of_a_project_with_its_id(swept: Swept) -> None:
+    with project_files(swept, Clock()) as (app, _):
+        app.sweeps.run("media", AT)
+        remaining = app.erase_tenant("7", reason="closed").remaining
+        app.run(burst=True)
+        assert not swept.count("media")
+        assert [entry.name for entry in remaining if entry.kind == "ambiguous_jobs"] == ["redrive.swept/7"]
+
+
+@pytest.mark.full_except("sqlite")
+def test_pause_of_a_shared_name_stops_partitions_and_enqueued_jobs(swept: Swept) -> None:
+    with project_files(swept, clock := Clock()) as (app, removed):
+        app.sweeps.run("media", AT)
+        for rows in (1, 0):
+            app.operations.pausing.pause(Gate(GateKind.TENANT, "7"), reason="dispute")
+            for _ in range(6):
+                clock.advance("1m")
+                app.run(burst=True)
+            assert (swept.count("media"), removed) == (rows, [])
+            assert not [entry for entry in app.insight.health().blockers if entry.severity == "incident"]
+            app.operations.pausing.resume(Gate(GateKind.TENANT, "7"), reason="settled")
+            clock.advance("1m")
+            app.run(burst=True)
+            end_undo_period(swept)
+            upkeep(app)
+        assert removed == [("7", "secret")]
+
+
+def test_job_that_was_relayed_under_the_plain_name_is_not_repeated(swept: Swept) -> None:
+    with project_files(swept, Clock()) as (app, removed):
+        run_sweep(app, "media")
+        app.sweeps.erase("7", policies=["media"], reason="closed")
+        with swept.engine.begin() as db:
+            ((key, payload),) = db.scalar(sa.select(OUTBOX_PAYLOAD.c.payloads)).items()
+        app.enqueue("remove", payload, key=key, tenant="7")
+        app.run(burst=True)
+        assert (removed, swept.count("redrive_outbox")) == ([("7", "secret")], 0)
+
+
+@pytest.mark.full_except("sqlite")
+def test_health_of_an_organisation_omits_the_overdue_jobs_of_a_project_with_its_id(swept: Swept) -> None:
+    with project_files(swept, Clock()) as (app, _):
+        run_sweep(app, "media")
+        app.sweeps.erase("7", policies=["media"], reason="closed")
+        with swept.engine.begin() as db:
+            db.execute(sa.update(OUTBOX).values(payloads={"written_at": 1}, due_at=2**62))
+        upkeep(app)
+        assert [len(app.insight.health(tenant=name).blockers) for name in (None, "7")] == [1, 0]

@@ -22,7 +22,7 @@ from redrive.cleanup.archives.former_databases import find_abandoned_archives
 from redrive.cleanup.archives.key_search import KeySearch
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.reuse_check import find_withheld
-from redrive.cleanup.archives.tenant_kinds import is_ambiguous
+from redrive.cleanup.archives.tenant_kinds import ambiguous_names
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.identifiers import uuid_notations
 from redrive.cleanup.database.tables import PARTITION, SWEEP
@@ -148,7 +148,7 @@ class ArchiveErasure:
         for target in self.databases:
             with self.reporting_problems(), target.read_transaction() as db:
                 if self._policies is None:
-                    needs_policies |= is_ambiguous(db, self._known.configured.values(), self._tenant)
+                    needs_policies |= self.is_ambiguous(db)
                 for batch in self._list_batches(db):
                     # Holds can be evaluated only through the search path of the batch's own policy.
                     if batch.id not in batches or self._known.database_of(batch.policy) is target:
@@ -166,6 +166,10 @@ class ArchiveErasure:
                 if self._process(target, erasers[target], batch.policy, batch_id, preview=preview):
                     deadline = min(deadline, time.monotonic() + time_limit_s)
         return self._report(preview=preview)
+
+    def is_ambiguous(self, db: Connection) -> bool:
+        """Return whether the tenant's name fits several kinds of tenant in a database."""
+        return bool(ambiguous_names(db, self._known.configured.values(), [self._tenant]))
 
     def _list_batches(self, db: Connection) -> list[sa.Row[Any]]:
         """Return the tenant's batches that have records, and note the policies without tenants."""

@@ -1,9 +1,14 @@
-"""Detect a name that can identify two kinds of tenant, such as organisation 7 and project 7."""
+"""Detect a name that can identify two kinds of tenant, such as organisation 7 and project 7.
+
+The ledger has one kind of tenant, and nothing shows which. Jobs for such a name are therefore stored under a separate
+tenant, out of reach of the name's tokens, cancellations and erasure.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from functools import cache
 from itertools import permutations
 
 import sqlalchemy as sa
@@ -14,16 +19,46 @@ from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.columns import table_clause
 from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy, Via
+from redrive.cleanup.policies.scope import ledger_tenant
+from redrive.cleanup.selection.target import SweptDatabase
+from redrive.domain.delivery import NewDelivery
+from redrive.domain.job_options import NO_OPTIONS
 from redrive.errors import ConfigError
 
 
-def is_ambiguous(db: Connection, configured: Iterable[RetentionPolicy], name: str) -> bool:
-    """Return whether the schema shows that two policies have different kinds of tenant, and ``name`` fits both."""
+def separate_tenant(name: str) -> str:
+    """Return the ledger's tenant for the jobs of an ambiguous name."""
+    return ledger_tenant(f"redrive.swept/{name}")
+
+
+def job_separator(
+    target: SweptDatabase, policy: RetentionPolicy, names: Collection[str]
+) -> Callable[[NewDelivery], NewDelivery]:
+    """Return a function that moves a job for one of ``names`` to its :func:`separate_tenant`, if that is ambiguous.
+
+    The job keeps its ID, so it is enqueued once even if a name becomes ambiguous between two tries.
+    """
+    ambiguous = set[str]()
+    if names:
+        with target.read_transaction() as db:
+            ambiguous.update(map(ledger_tenant, ambiguous_names(db, (policy, *policy.peers), names)))
+
+    def separate(job: NewDelivery) -> NewDelivery:
+        if job.tenant not in ambiguous:
+            return job
+        options = (job.options or NO_OPTIONS)._replace(swept_tenant=job.tenant)
+        return job._replace(tenant=separate_tenant(job.tenant), options=options)
+
+    return separate
+
+
+def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names: Collection[str]) -> set[str]:
+    """Return the names that fit two policies which the schema shows to have different kinds of tenant."""
     catalog = SchemaCatalog(db)
     known = [*configured, *(record.policy for records in catalog.policy_records.values() for record in records)]
-    names = {policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant for policy in known} - {None}
-    if len(names) < 2 and "id" not in names:
-        return False
+    columns = {policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant for policy in known} - {None}
+    if len(columns) < 2 and "id" not in columns:
+        return set()
     policies: dict[tuple[str, str], set[str]] = {}  # by the table and name of their tenant column
     children = []
     for policy in known:
@@ -51,8 +86,8 @@ def is_ambiguous(db: Connection, configured: Iterable[RetentionPolicy], name: st
         return any(owner == outer[0] or (outer[1] != "id" and outer[1] in catalog.columns(owner)) for owner in owners)
 
     pairs = [set(pair) for pair in permutations(policies, 2) if differ(*pair)]
-    fitting = {column for column in set().union(*pairs) if _fits(catalog, name, policies[column], *column)}
-    return any(pair <= fitting for pair in pairs)
+    fits = cache(lambda name, column: _fits(catalog, name, policies[column], *column))
+    return {name for name in names for pair in pairs if all(fits(name, column) for column in pair)}
 
 
 def _fits(catalog: SchemaCatalog, name: str, policies: set[str], table: str, column: str) -> bool:

@@ -37,7 +37,7 @@ class BatchPacer:
             Gate(GateKind.ALL),
             Gate(GateKind.HANDLER, context.handler),
             Gate(GateKind.DESTINATION, context.destination),
-            Gate(GateKind.TENANT, context.tenant),
+            Gate(GateKind.TENANT, context._lease.tenant),
         )
         now = ledger.estimate()
         limited = [view.gate for view in ledger.peek_sync(lambda tx: find_many(tx, now, scopes)) if view.limit.rate]

@@ -18,12 +18,14 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.archives.reuse_check import find_withheld
+from redrive.cleanup.archives.tenant_kinds import job_separator
 from redrive.cleanup.database.archive_tables import are_installed
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.runs.outbox_relay import JobQueue, enqueue_withheld, log_withheld
 from redrive.cleanup.selection.target import SweptDatabase, error_summary
 from redrive.domain.delivery import Lease
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import delivery_id
 from redrive.domain.job_options import options_of
 from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
@@ -31,6 +33,7 @@ from redrive.domain.units import MINUTE, SECOND
 from redrive.errors import NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
+from redrive.ledger.limits import gates
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.maintenance.election import release_turn, set_turn_time, try_acquire_turn
 from redrive.ledger.statements import sql
@@ -45,6 +48,10 @@ _PREFIX: Final = "reuse check "
 _REPLACEMENT: Final = "/withheld"
 """Follows a job's idempotency key in the key of its held replacement."""
 _UNCHECKED: Final = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+_PAUSED: Final = Outcome(
+    OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=MINUTE, flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED
+)
+"""A snooze, because a deferral would be claimed again every second."""
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -61,14 +68,25 @@ class _JobGroup(NamedTuple):
 
 
 class LateJobs:
-    """Lets an ``after_delete`` job start only after a recent reuse check."""
+    """Lets a sweep's job start only after a recent reuse check, and while its swept tenant is not paused."""
 
     def __init__(self, known: KnownPolicies, queue: JobQueue, ledger: Callable[[], Ledger]) -> None:
         self._known, self._queue, self._ledger = known, queue, ledger
         self._checking = threading.Lock()
 
-    async def screen(self, lease: Lease, stamp: str) -> Outcome | None:
+    async def screen(self, lease: Lease) -> Outcome | None:
         """Return None if a job may start, or else the outcome that ends its lease without using an attempt."""
+        options = options_of(lease.options)
+        if options.reuse_check and (refusal := await self._screen_reuse(lease, options.reuse_check)) is not None:
+            return refusal
+        if options.swept_tenant is None:
+            return None
+        # A claim obeys only the pauses of the tenant under which the job is stored.
+        ledger, scope = self._ledger(), Gate(GateKind.TENANT, options.swept_tenant)
+        view = await ledger.read(lambda tx: gates.find(tx, ledger.estimate(), scope))
+        return _PAUSED if view is not None and view.paused else None
+
+    async def _screen_reuse(self, lease: Lease, stamp: str) -> Outcome | None:
         entry, checked_at = outbox.decode_stamp(stamp)
         if abs(self._ledger().estimate() - checked_at) < VALID_US:  # a clock can be set back
             return None
@@ -124,6 +142,7 @@ class LateJobs:
         withheld: dict[str, str] = {}
         for similar in outbox.group_by_kind(entries):
             withheld |= find_withheld(target, policy, similar)
+        separate = job_separator(target, policy, {entry.tenant for entry in entries if withheld})
         replacements = [
             (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reason)
             for entry in entries
@@ -136,7 +155,7 @@ class LateJobs:
             tx.run(sql("maintenance_forget"), (group.marker("requested"),))
             if withheld:
                 _cancel_replaced([seqs[key] for key in withheld], tx, now)
-                enqueue_withheld(ledger, replacements, tx, now)
+                enqueue_withheld(ledger, [(separate(job), reason) for job, reason in replacements], tx, now)
 
         ledger.transact_sync(record)
         log_withheld(group.policy, group.handler, withheld)
@@ -164,8 +183,9 @@ def _read_jobs(group: _JobGroup, tx: Tx) -> tuple[list[outbox.OutboxEntry], dict
 
 
 def _is_replaced(lease: Lease, tx: Tx) -> bool:
+    tenant = options_of(lease.options).swept_tenant or lease.tenant
     return any(
-        tx.rows(sql("identities_among"), (delivery_id(lease.handler, lease.tenant, key + _REPLACEMENT),))
+        tx.rows(sql("identities_among"), (delivery_id(lease.handler, tenant, key + _REPLACEMENT),))
         for (key,) in tx.rows(sql("reuse_job_key"), (lease.seq,))
     )
 

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.claims import claim, next_due
 from redrive.cleanup.archives.reuse_check import find_withheld, reuse_setting
+from redrive.cleanup.archives.tenant_kinds import job_separator
 from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
@@ -54,6 +55,8 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
     reject, stays in the outbox without delaying the others.
     """
     groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers(), ledger)), None
+    separate = job_separator(target, policy, {entry.tenant for entries in groups for entry in entries})
+    separating_queue = queue._replace(prepare=lambda *job: separate(queue.prepare(*job)))
     for entries in groups:
         try:
             withheld = find_withheld(target, policy, entries)
@@ -63,7 +66,7 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
         setting, checked_at = reuse_setting(policy, entries[0]), ledger.estimate()
         for entry in entries:
             try:
-                _relay(target, entry._replace(check_reuse=setting), withheld, checked_at, queue, ledger)
+                _relay(target, entry._replace(check_reuse=setting), withheld, checked_at, separating_queue, ledger)
             except (Conflict, InvalidInput) as exc:
                 error = exc
         log_withheld(policy.name, entries[0].handler, withheld)
