@@ -7,7 +7,7 @@ import pytest
 from tests.support.fleet_support import execute
 from tests.support.tenant_traffic import FAULTS, tenant_traffic
 
-from redrive import Policy
+from redrive import DestinationSettings, Policy
 from redrive.ledger.lifecycle import slowing
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("narrowest-blame")]
@@ -97,6 +97,39 @@ def test_service_that_is_down_is_protected_and_gets_its_jobs_soon_after_returnin
     traffic.fix()
     traffic.run(15)
     assert traffic.longest_wait_s(untried) <= 135
+
+
+def run_outage(traffic, tenants, seconds):
+    """Add a job every five seconds while the service is down, and for 15 seconds afterwards. Return the former."""
+    traffic.is_broken, jobs = lambda tenant, job_type: True, []
+    for step in range(seconds // 5 + 3):
+        if step == seconds // 5:
+            traffic.fix()
+        jobs += traffic.add([tenants[step % len(tenants)]])
+        traffic.run(5, step_s=5)
+    return jobs[:-3]
+
+
+@pytest.mark.full_except("sqlite-1", "postgres-60")
+@pytest.mark.parametrize("tenants", [1, 3, 60])
+def test_jobs_that_could_not_reach_a_service_are_retried_when_it_returns(traffic, tenants):
+    traffic.fault = "refused"
+    jobs = run_outage(traffic, TENANTS[:tenants], 100)
+    assert set(jobs) <= {request.job for request in traffic.requests if request.succeeded}
+    assert traffic.app.operations.verify().problems == ()
+
+
+@pytest.mark.full_except("sqlite")
+@pytest.mark.parametrize(("fault", "budget", "attempts"), [("refused", 9, 2), ("refused", 2, 1), ("error", 9, 1)])
+def test_other_jobs_successes_do_not_use_up_a_failing_jobs_budget(traffic, fault, budget, attempts):
+    traffic.fault = fault
+    policy = Policy(max_attempts=budget, base="1h", cap="1h", jitter="equal")
+    traffic.app.destinations.update("jobs", DestinationSettings("https://127.0.0.1/jobs", ("jobs.**",), policy=policy))
+    jobs = break_tenants(traffic, ["acme"], count=6)
+    for _ in range(4):
+        traffic.run(20, step_s=5)
+        traffic.add(["healthy"])
+    assert Counter(request.job for request in traffic.failures()) == dict.fromkeys(jobs, attempts)
 
 
 @pytest.mark.full_except("sqlite-retry-after")

@@ -25,6 +25,7 @@ FAULTS = {
     "retry-after": (Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429, HOUR), 0),
 }
 """Each fault's outcome, and its duration in seconds."""
+_ALL_FAULTS = {**FAULTS, "refused": (Outcome(OutcomeKind.RETRYABLE, Category.CONNECT), 0)}
 SLOTS = 16
 CLAIMS_PER_STEP = 3
 
@@ -93,7 +94,7 @@ class TenantTraffic:
             claim = self.app.ledger.claim(self._worker, sorted(self._routes), self._lanes.wants(free), 60 * SECOND)
             for lease in self._await(claim).leases:
                 is_broken = self.is_broken(lease.tenant, lease.handler.rpartition(".")[2])
-                outcome, duration_s = FAULTS[self.fault] if is_broken else (DELIVERED, 0)
+                outcome, duration_s = _ALL_FAULTS[self.fault] if is_broken else (DELIVERED, 0)
                 job = int(bytes(lease.payload).partition(b'"n":')[2].partition(b"}")[0])
                 self.requests.append(Request(self.now_s, lease.tenant, job, not is_broken))
                 completion = AttemptCompletion.of(lease, outcome, self._random.random(), 1000 + duration_s * SECOND)

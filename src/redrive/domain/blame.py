@@ -27,6 +27,7 @@ MAX_BLOCK_US: Final = 5 * SECOND
 FORGET_US: Final = 15 * MINUTE
 """Time without a failure after which a streak ends."""
 _SAME_OUTAGE_US: Final = MINUTE
+_SHORTEST_OUTAGE_US: Final = 10 * SECOND
 _PROBE_SLOTS: Final = 3
 """Average number of slots that all the slowed work of a destination may occupy."""
 
@@ -79,6 +80,13 @@ class Streaks:
         streak = self.by_work.setdefault((tenant, handler), Streak(tenant, handler, now, now))
         streak.first_at, streak.last_at = streak.first_at if streak.last_at else now, now
         return streak
+
+    def ends_outage(self, now: int, jobs: Sequence[JobTally]) -> bool:
+        """Return whether a report has an internal destination's first success after a period of only failures."""
+        failing = [streak for streak in self.active if streak.last_at > self.healthy_at]
+        since = max(self.healthy_at, min((streak.first_at for streak in failing), default=now))
+        is_outage = now - since >= _SHORTEST_OUTAGE_US and sum(streak.failures for streak in failing) >= SEVERAL
+        return is_outage and any(tally.succeeded and is_http_job(tally.handler) for tally in jobs)
 
     def judge(self, rules: BreakerRules, now: int, jobs: Sequence[JobTally], tenants: Collection[str]) -> Verdict:
         """Add a report's results, and divide the blame. ``tenants`` is a sample of the ledger's tenants."""

@@ -14,6 +14,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.handlers import ALERT_TENANT, is_tenant_job
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import JobTally
+from redrive.ledger.lifecycle.outage_retries import advance_retries
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -45,8 +46,11 @@ def apply_results(tx: Tx, now: int, destination: str, jobs: Sequence[JobTally], 
     has_failures = any(tally.failed for tally in jobs)
     sample = tx.rows(sql("failing_work_ledger_tenants"), (_SAMPLED_TENANTS,)) if has_failures else []
     with failing_work.editing(tx, now, destination, {tally.tenant for tally in jobs}) as streaks:
+        healthy_at, has_returned = streaks.healthy_at, streaks.ends_outage(now, jobs)
         verdict = streaks.judge(rules, now, jobs, {tenant for (tenant,) in sample} - {ALERT_TENANT})
         _resume(tx, now, streaks)
+        if has_returned and rules.enabled:
+            advance_retries(tx, now, destination, healthy_at)
         to_slow = sorted(verdict.to_slow, key=lambda tally: -tally.failed)[:_MAX_STREAKS]
         to_slow += list(_untried_types(tx, now, destination, streaks, to_slow))
         backlogs = list(_lock_backlogs(tx, now, streaks, to_slow))
