@@ -294,6 +294,6 @@ def check_fleet(remote: RemoteCli) -> None:
     assert "due" in remote("status", "--due").out
     remote("worker", "list")
     remote("worker", "stacks")
-    remote("worker", "interrupt", "--handler", "job", "--reason", "hung")
+    remote("worker", "interrupt", "--handler", "job", "--reason", "hung", "--yes")
     remote("envelope", "list")
     assert "ada" in remote("audit", "list").out

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from redrive.cli.command import Reason, check_reason
+from redrive.cli.command import Reason, UnusedYes, check_reason
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 
@@ -63,6 +63,7 @@ def interrupt(
             "--include-active", help="Also end long-running attempts that are not stalled, such as busy loops"
         ),
     ] = False,
+    yes: UnusedYes = False,
 ) -> int | None:
     """End a hung handler's stalled attempts, without restarting workers.
 
