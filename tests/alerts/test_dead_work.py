@@ -4,10 +4,11 @@ import asyncio
 import itertools
 import re
 import shlex
+from functools import partialmethod
 
 import pytest
 from tests.alerts.rig import survey_after
-from tests.support.cli_rig import ok
+from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
 from tests.support.reads_support import REFUSED
 
@@ -40,8 +41,8 @@ class Shop:
         if self.error:
             raise self.error("declined")
 
-    def enqueue(self, count=1, **policy):
-        options = {"tenant": "acme", "policy": Policy(**policy)}
+    def enqueue(self, count=1, tenant="acme", **policy):
+        options = {"tenant": tenant, "policy": Policy(**policy)}
         return [self.app.enqueue("charge", key=next(self._keys), **options).delivery_id for _ in range(count)]
 
     def run(self, count=0, **policy):
@@ -184,6 +185,9 @@ def test_customers_endpoints_share_a_digest_that_hides_no_other_destination(shop
     shop.answer_webhooks(REFUSED, "globex", "default")
     assert (shop.news("10m"), shop.news("45m")) == ([DIED], [DIED])
     assert [(notice["update"], notice["waiting"]) for notice in shop.notices] == [(0, 2), (0, 1), (1, 3)]
+    shop.acknowledge()
+    assert shop.news() == [SETTLED] * 2
+    assert all("were acknowledged" in notice["summary"] for notice in shop.notices[-2:])
 
 
 @sqlite_only
@@ -196,3 +200,53 @@ def test_dead_notice_raises_no_alert(shop):
     shop.app.alerts = "refuse"
     shop.run(1)
     assert (shop.news(), shop.news("1h"), len(shop.app.dead_letters.list())) == ([DIED], [], 2)
+
+
+def outcomes(notice):
+    return re.findall("acknowledged|cancelled|recovered", notice["summary"])
+
+
+def test_resolution_names_the_outcomes_of_its_own_dead_letters_and_gives_no_advice(shop):
+    shop.run(1)
+    shop.error = KeyError
+    shop.acknowledge(shop.run(1, max_attempts=1))
+    shop.error = Permanent
+    cancelled, _ = shop.run(2)
+    assert shop.news() == [DIED]
+    shop.app.dead_letters.discard(Selection(deliveries=[cancelled]), reason="obsolete")
+    shop.error = None
+    shop.app.recover(handler="charge", category="rejected", reason="fixed")
+    for _ in range(2):
+        shop.clock.advance(1)
+        shop.run()
+    assert shop.news() == [SETTLED]
+    assert outcomes(shop.notices[-1]) == ["cancelled", "recovered"]
+    assert not re.search("redrive (recover|dead)", str(shop.notices[-1]))
+
+
+def test_acknowledged_dead_letters_leave_status_and_the_next_alerts_command(shop, monkeypatch):
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=shop.clock))  # for the CLI
+    shop.run(2)
+    assert shop.news() == [DIED]
+    assert run("--ledger", shop.app.url, "status", "--fail").code == 5
+    shop.acknowledge()
+    assert (shop.news(), outcomes(shop.notices[-1])) == ([SETTLED], ["acknowledged"])
+    assert "failing" not in ok("--ledger", shop.app.url, "status", "--fail").out
+    shop.run(1)
+    assert shop.news() == [DIED]
+    ok("--ledger", shop.app.url, *shlex.split(shop.notices[-1]["command"])[1:], "--reason", "fixed", "--yes")
+    assert [replay.selected for replay in shop.app.plans.list()] == [1]
+
+
+@sqlite_only
+@pytest.mark.parametrize(("max_attempts", "code"), [(1, "dead_letters"), (2, "failing")])
+def test_notice_names_the_only_tenant_until_the_failure_spreads(shop, max_attempts, code):
+    shop.error = KeyError
+    for tenant in ("acme", "hooli"):
+        shop.run(5, tenant=tenant, max_attempts=max_attempts, base="1h", cap="1h")
+        assert shop.news() == [("opened", code)]
+    narrow, wide = shop.notices
+    assert "tenant acme" in narrow["summary"]
+    assert "--tenant acme" in narrow["command"]
+    assert narrow["blockers"][0]["tenant"] == "acme"
+    assert (wide["id"], "acme" in str(wide)) == (narrow["id"], False)

@@ -30,7 +30,7 @@ class Timeline:
             incidents = find_conditions(report(self.now, blockers), tracker.conditions, endpoint_ids, endpoint_ids)
             tracker.observe(incidents, self.examples, self.now, complete=complete)
             tracker.end(self.examples, [], self.now, complete=complete)
-            notices += tracker.due_notices(incidents, self.latest, unsent, "production", self.now)
+            notices += tracker.due_notices(incidents, self.latest, unsent, "production", self.now, lambda alert: [])
             self.latest |= {notice["id"]: notice for notice in notices}
             self.state = tracker.to_json()
         return notices

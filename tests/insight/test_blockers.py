@@ -196,6 +196,16 @@ def fail_every_request(world):
     world.attempt(BUSY, 6)
 
 
+@case("slowed", "warning", 3, None, None, clears=False)
+def slow_the_tenant(world):
+    world.attempt(BUSY, 3)
+    world.app.ledger.transact_sync(
+        lambda tx, now: tx.run(
+            sql("failing_work_save"), (world.endpoint, "acme", "webhook", now, now, 3, 0, now, now, "[]")
+        )
+    )
+
+
 @case("dead_letters", "incident", 1, None, "missed", clears=False)
 def reject_one_event(world):
     world.attempt(OK, 2)

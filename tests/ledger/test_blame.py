@@ -4,6 +4,7 @@ import random
 from collections import Counter
 
 import pytest
+from tests.support.cli_rig import run
 from tests.support.fleet_support import execute
 from tests.support.tenant_traffic import FAULTS, tenant_traffic
 
@@ -50,6 +51,21 @@ def test_two_broken_tenants_are_slowed_and_do_not_delay_another(traffic, way, fa
     assert traffic.longest_wait_s(run_healthy_jobs(traffic, 40)) <= 2
     assert not gate_events(traffic)
     assert 0 < len(traffic.failures(since_s=16)) <= 4 * 7
+
+
+def test_status_warns_of_slowed_tenants_until_their_jobs_succeed(traffic):
+    traffic.fault = "429"
+    break_tenants(traffic, TENANTS[:2], count=20)
+    traffic.run(5)
+    blockers = traffic.app.insight.health().blockers
+    assert {(b.code, b.severity, b.tenant) for b in blockers} == {("slowed", "warning", name) for name in TENANTS[:2]}
+    assert traffic.app.insight.health(tenant="healthy").healthy
+    status = run("--ledger", traffic.app.url, "status", "--fail")
+    assert (status.code, "nothing to do" in status.out) == (5, False)
+    assert all(blocker.summary in status.out for blocker in blockers)
+    traffic.fix()
+    traffic.run(30, step_s=5)
+    assert traffic.app.insight.health().healthy
 
 
 @pytest.mark.full_except("postgres")

@@ -64,6 +64,8 @@ class Condition:
     """Whether the condition began anew while its alert was still open."""
     explanation: str = ""
     """For remaining rows, a hash of the summary without its counts and dates."""
+    victim: str = ""
+    """The :func:`sole_victim` that the last notice named."""
     scopes: list[str] = field(default_factory=list)
     examples: list[str] = field(default_factory=list)
     """The IDs of the first and the latest deliveries that the incidents named."""
@@ -100,7 +102,7 @@ class Condition:
             return
         blockers = blockers[:MAX_EXAMPLES]
         named = [blocker.delivery for blocker in blockers if blocker.delivery and blocker.delivery in examples]
-        self.scopes = sorted({scope_id(blocker.scope, blocker.name, blocker.tenant) for blocker in blockers})
+        self.scopes = sorted({scope_id(blocker.scope, blocker.name, _owner(blocker)) for blocker in blockers})
         if named:
             self.examples = list(dict.fromkeys([*self.examples[:1], *named]))
             self.example_scopes = sorted({scope for delivery in named for scope in examples[delivery].scopes})
@@ -155,9 +157,20 @@ def find_conditions(
     return incidents
 
 
+def _owner(blocker: WorkBlocker) -> str | None:
+    """Return the tenant that owns an incident's scope. A handler's failure can spread from one tenant to others."""
+    return None if blocker.code.is_failure and blocker.scope == "handler" else blocker.tenant
+
+
+def sole_victim(blockers: Sequence[WorkBlocker]) -> str:
+    """Return a hash of the only tenant that a handler's failure affects, or else an empty string."""
+    first = blockers[0]
+    return scope_id("tenant", first.tenant, None) if len(blockers) == 1 and first.tenant and not _owner(first) else ""
+
+
 def _classify(blocker: WorkBlocker, endpoints: Container[str], owned: Container[str]) -> tuple[str, str]:
     """Return an incident's group, and its name in that group."""
-    is_own_work = blocker.tenant in (None, DEFAULT_TENANT)
+    is_own_work = _owner(blocker) in (None, DEFAULT_TENANT)
     if blocker.code is BlockerCode.DEAD_LETTERS and blocker.scope != "all" and is_own_work:
         return _DEAD_OWN_WORK, blocker.id
     if blocker.code not in _RECEIVER_FAULTS or blocker.scope not in ("destination", "credential"):

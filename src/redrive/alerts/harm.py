@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.handlers import ALERT
@@ -46,12 +46,16 @@ def _scopes(handler: str, destination: str, tenant: str, is_endpoint: bool) -> l
     return [scope_id(kind, name, owner) for kind, name in names.items() if name for owner in (None, tenant)]
 
 
+def _seqs(tx: Tx, delivery_ids: Collection[str]) -> list[int]:
+    raw_ids = b"".join(from_text("dlv", text) for text in delivery_ids)
+    return [seq for (seq,) in tx.rows(sql("identities_among"), (raw_ids,))] if raw_ids else []
+
+
 def read_examples(tx: Tx, delivery_ids: Collection[str]) -> dict[str, Example]:
     """Return the deliveries that still exist, by ID."""
     if not delivery_ids:
         return {}
-    seqs = tx.rows(sql("identities_among"), (b"".join(from_text("dlv", text) for text in delivery_ids),))
-    rows = tx.rows(sql("alert_examples"), (int_array(tx, (seq for (seq,) in seqs)),))
+    rows = tx.rows(sql("alert_examples"), (int_array(tx, _seqs(tx, delivery_ids)),))
     return {
         to_text("dlv", bytes(raw_id)): Example(
             scopes=_scopes(handler, destination, tenant, is_endpoint),
@@ -66,3 +70,9 @@ def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:
     """Return all the work that has failed since a time. This reads the whole backlog."""
     rows = tx.rows(sql("alert_failed_work"), (since_at, DISABLED_MANUALLY, ALERT))
     return [FailedWork(_scopes(*row[:4]), *row[4:]) for row in rows]
+
+
+def read_outcomes(tx: Tx, period: Sequence[int], examples: Collection[str], *, at_endpoints: bool) -> list[str]:
+    """Return how a period's dead letters with the examples' failures were settled. This scans all dead letters."""
+    rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, _seqs(tx, examples)), int(at_endpoints)))
+    return sorted(outcome for (outcome,) in rows if outcome)

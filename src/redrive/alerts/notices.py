@@ -12,6 +12,12 @@ from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
 
 _AFTER_HANG: Final = "if ending the hang paused the work, it stays paused until you resume it; list the pauses"
+_NO_REMEDY: Final = "none is needed"
+_OUTCOMES: Final = {
+    "acknowledged": "acknowledged (still open)",
+    "cancelled": "cancelled or corrected",
+    "recovered": "recovered",
+}
 _MAX_LISTED: Final = 5
 _REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
 
@@ -68,12 +74,22 @@ def _command(blockers: Sequence[WorkBlocker]) -> str:
     return blockers[0].command or "redrive status"
 
 
-def resolved_notice(opened: AlertNotice, now: int, *, is_confirmed: bool = True) -> AlertNotice:
-    """Describe the end of an alert."""
-    notice: AlertNotice = {**opened, "status": "resolved", "confirmed": is_confirmed, "at": format_iso(now)}
-    if opened["code"] == BlockerCode.HANGING:
-        notice["remedy"], notice["command"] = _AFTER_HANG, current_hints().apply("redrive status")
-    return notice
+def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, is_confirmed: bool) -> AlertNotice:
+    """Describe the end of an alert, with the ``outcomes`` of its dead letters."""
+    summary = opened["summary"]
+    if outcomes:
+        partly = "partly " if len(outcomes) > 1 else ""
+        summary = f"dead letters were {', '.join(partly + _OUTCOMES[name] for name in outcomes)}; earlier: {summary}"
+    return {
+        **opened,
+        "status": "resolved",
+        "confirmed": is_confirmed,
+        "at": format_iso(now),
+        "summary": summary,
+        "remedy": _AFTER_HANG if opened["code"] == BlockerCode.HANGING else _NO_REMEDY,
+        "command": current_hints().apply("redrive status"),
+        "blockers": [{**blocker, "remedy": _NO_REMEDY, "command": None} for blocker in opened["blockers"]],
+    }
 
 
 def slack_message(notice: AlertNotice) -> dict[str, str]:

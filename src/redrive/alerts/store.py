@@ -127,8 +127,15 @@ def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> 
         stored, report = _StoredAlerts(tx), survey(tx, ledger_now(tx, ledger.estimate()))
         return stored, _observe(tx, stored.tracker, report), report.now_at
 
+    def read_outcomes(alert: Alert) -> list[str]:
+        return ledger.read_sync(
+            lambda tx: harm.read_outcomes(tx, alert.death_times, alert.dead_examples, at_endpoints=alert.has_digest)
+        )
+
     stored, incidents, now = ledger.read_sync(read)
-    notices = stored.tracker.due_notices(incidents, stored.latest, stored.unsent, ledger.environment, now)
+    notices = stored.tracker.due_notices(
+        incidents, stored.latest, stored.unsent, ledger.environment, now, read_outcomes
+    )
     if stored.tracker.to_json() != stored.tracker_json:
         ledger.transact_sync(partial(stored.save, ledger=ledger, notices=notices), "maintenance")
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final, NamedTuple
 
-from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents
+from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents, sole_victim
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -31,6 +31,7 @@ _GROWTH_INTERVALS_US: Final = (4 * MINUTE, 50 * MINUTE, 4 * HOUR, DAY)
 _REMINDER_AGES_US: Final = (DAY, 3 * DAY, 7 * DAY)
 _BUDGET_WINDOW_US: Final = HOUR + MINUTE
 """An hour, and the time that a notice may need to arrive."""
+_MAX_DEAD_EXAMPLES: Final = 200
 _NEWS_BUDGET: Final = 10
 _FOLLOW_UP_BUDGET: Final = 7
 """Resolutions and reminders leave the rest of the budget to new incidents."""
@@ -46,6 +47,17 @@ class Alert:
     opened_at: int
     notified_at: int
     is_confirmed: bool = True
+    death_times: list[int] = field(default_factory=list)
+    """The first and the last death among the conditions that have ended, if any was about dead work."""
+    dead_examples: list[str] = field(default_factory=list)
+    has_digest: bool = False
+
+    def add_dead_work(self, condition: Condition) -> None:
+        """Remember an ended condition's dead letters, so that the resolution can report their outcomes."""
+        times = [*self.death_times, condition.since_at, max(condition.since_at, condition.last_died_at)]
+        self.death_times = [min(times), max(times)]
+        self.dead_examples = [*self.dead_examples, *condition.examples][-_MAX_DEAD_EXAMPLES:]
+        self.has_digest |= condition.is_digest
 
 
 class _PlannedNotice(NamedTuple):
@@ -93,6 +105,7 @@ class AlertTracker:
                 condition.resolve_after_us = _damped(condition.resolve_after_us)
             if key.startswith(BlockerCode.ROWS_REMAIN):
                 _observe_remaining_rows(condition, blockers)
+            condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
             condition.first_seen_at = min(condition.first_seen_at, now)
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
             condition.missing_since = condition.harm_found_at = None
@@ -120,6 +133,8 @@ class AlertTracker:
                 del self.conditions[condition.key]
                 self.ended[condition.key] = (now, condition.resolve_after_us)
                 self.alerts[condition.alert_id].is_confirmed &= complete or condition.is_always_found
+                if condition.is_dead_work:
+                    self.alerts[condition.alert_id].add_dead_work(condition)
 
     def due_notices(
         self,
@@ -128,6 +143,7 @@ class AlertTracker:
         unsent: Collection[str],
         environment: str,
         now: int,
+        read_outcomes: Callable[[Alert], list[str]],
     ) -> list[AlertNotice]:
         """Return the notices to send, given each alert's ``latest`` notice and the alerts whose latest is unsent."""
         self._expire_budget(unsent, now)
@@ -135,8 +151,9 @@ class AlertTracker:
         while plan := next((plan for plan in self._plan({*unsent, *notices}, now) if plan.due_at <= now), None):
             alert_id = plan.alert_id or "alr_" + hashlib.sha256(f"{now} {plan}".encode()).hexdigest()[:16]
             if plan.condition is None:
-                is_confirmed = self.alerts.pop(alert_id).is_confirmed
-                notices[alert_id] = resolved_notice(latest[alert_id], now, is_confirmed=is_confirmed)
+                alert = self.alerts.pop(alert_id)
+                outcomes = read_outcomes(alert) if alert.death_times else []
+                notices[alert_id] = resolved_notice(latest[alert_id], now, outcomes, is_confirmed=alert.is_confirmed)
             else:
                 blockers = self._report(alert_id, plan.condition, incidents, now)
                 update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
@@ -188,6 +205,7 @@ class AlertTracker:
             if (condition := self.conditions[key]).alert_id == alert_id:
                 condition.reminders += condition.has_grown or (condition.has_returned and condition.is_digest)
                 condition.has_grown = condition.has_returned = False
+                condition.victim = sole_victim(incidents[key])
                 blockers |= {blocker.id: blocker for blocker in incidents[key]}
         return list(blockers.values())
 

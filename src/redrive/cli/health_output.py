@@ -15,6 +15,7 @@ _MAX_NOTES: Final = 3
 """Number of blockers that are listed although they need no action."""
 _CONDITIONS: Final = {
     BlockerCode.FAILING: "failing",
+    BlockerCode.SLOWED: "slowed",
     BlockerCode.OVERLOAD: "overloaded",
     BlockerCode.DISABLED: "partly held",
     BlockerCode.HELD: "partly held",

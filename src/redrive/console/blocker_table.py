@@ -33,6 +33,7 @@ _TITLES: Final = {
     BlockerCode.BREAKER_OPEN: "The circuit breaker for {} has been open",
     BlockerCode.THROTTLED: "{} has been rate limiting us",
     BlockerCode.FAILING: "{} has been failing",
+    BlockerCode.SLOWED: "{} has had its failing jobs slowed",
     BlockerCode.DEAD_LETTERS: "Dead letters have been open",
 }
 _BADGES: Final = {

@@ -51,6 +51,7 @@ _STATUSES: Final = {
     BlockerCode.NO_WORKER: OverallStatus.NO_WORKER,
     BlockerCode.UNSERVED: OverallStatus.UNSERVED,
     BlockerCode.FAILING: OverallStatus.FAILING,
+    BlockerCode.SLOWED: OverallStatus.FAILING,
     BlockerCode.BREAKER_OPEN: OverallStatus.FAILING,
     BlockerCode.SECRETS_EXPIRED: OverallStatus.FAILING,
     BlockerCode.DEAD_LETTERS: OverallStatus.FINE,  # only those of the time window count

@@ -24,8 +24,8 @@ from redrive.domain.handlers import CLEANUP
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
-from redrive.insight.failures.records import FailureReport, FailureState
-from redrive.insight.health.records import HealthReport
+from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
 from redrive.insight.status_report import read_status
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -41,7 +41,8 @@ Fail = Annotated[
     bool,
     typer.Option(
         "--fail",
-        help="Exit with 5 if deliveries are stopped, failing, stuck, held or overloaded, or dead letters are open",
+        help="Exit with 5 if deliveries are stopped, failing, slowed, stuck, held or overloaded, "
+        "or dead letters are open and not acknowledged",
     ),
 ]
 _LISTED_FAILURES = 20
@@ -105,7 +106,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     facts = _status_rows(session, view, blocks)
     if health is not None:
         facts += blocker_rows(health, [blocker for blocker in health.blockers if not blocker.code.is_failure])
-    facts += [*_failure_rows(failures), *_retention_rows(session, view, retention)]
+    facts += [*_failure_rows(failures, health), *_retention_rows(session, view, retention)]
     output.print_fields([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
@@ -151,12 +152,20 @@ def _format_handlers(names: list[str], limit: int = 8) -> str:
     return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
 
 
-def _failure_rows(report: FailureReport) -> list[tuple[str, str]]:
+def _failure_rows(report: FailureReport, health: HealthReport | None) -> list[tuple[str, str]]:
     """Return a (label, text) row for each failure group, except those that retries will probably resolve."""
+    are_acknowledged = health is not None and any(
+        (total.code, total.severity) == (BlockerCode.DEAD_LETTERS, BlockerSeverity.INFO) for total in health.totals
+    )
+
+    def state(group: FailureGroup) -> str:
+        is_settled = are_acknowledged and group.state is FailureState.FAILING and not (group.waiting or group.blocked)
+        return "acknowledged" if is_settled else failure_state(group)
+
     rows = [
         (
             "failure",
-            f"{group.subject} {group.cause} ({failure_state(group)}): {failure_backlog(group)}, "
+            f"{group.subject} {group.cause} ({state(group)}): {failure_backlog(group)}, "
             f"first seen {format_ago(group.first_seen_at, report.now_at)}; redrive failures {group.id}",
         )
         for group in report.groups

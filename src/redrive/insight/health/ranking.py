@@ -93,13 +93,14 @@ class BlockerList:
     def _describe(self, entry: _Entry) -> WorkBlocker:
         cause, scope, words = entry.cause, entry.cause.scope, entry.cause.describe()
         raw_id = derive_id("blocker", cause.code.value, scope.kind, scope.name, scope.tenant or "", cause.detail)
+        names_tenant = cause.code is BlockerCode.HANGING or cause.code.is_failure
         return WorkBlocker(
             id=f"blk_{raw_id[:8].hex()}",
             code=cause.code,
             severity=entry.severity,
             scope=scope.kind,
             name=scope.name,
-            tenant=sole_tenant(entry.tenants) if cause.code is BlockerCode.HANGING else scope.tenant,
+            tenant=scope.tenant or (sole_tenant(entry.tenants) if names_tenant else None),
             since_at=min(cause.since_at, self._now),
             waiting=Count(entry.waiting, entry.more),
             summary=words.summary,

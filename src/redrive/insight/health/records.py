@@ -55,6 +55,8 @@ class BlockerCode(enum.StrEnum):
     """A receiver is rate limiting us."""
     FAILING = "failing"
     """Deliveries keep failing with the same cause."""
+    SLOWED = "slowed"
+    """A tenant's jobs of one handler keep failing, and are spaced out until one succeeds."""
     DEAD_LETTERS = "dead_letters"
     """Dead letters are open. They are incidents until they are acknowledged."""
 
@@ -94,7 +96,7 @@ class WorkBlocker(Record):
     name: str
     """The scope's name, or a registered destination's ID. Empty for ``all``."""
     tenant: str | None
-    """The tenant that owns the scope, or the only one that a hang affects. Otherwise None."""
+    """The tenant that owns the scope, or the only one that a hang or failure affects. Otherwise None."""
     since_at: int
     """When the work stopped moving."""
     waiting: Count

@@ -26,6 +26,7 @@ from redrive.insight.health.causes import (
     CauseFinder,
     CauseScope,
     gate_of,
+    sole_tenant,
 )
 from redrive.insight.health.dead_work import add_dead_letters
 from redrive.insight.health.progress import STALLED_US
@@ -41,7 +42,7 @@ from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import schedules, tenant_schedules
+from redrive.ledger.tables import failing_work, schedules, tenant_schedules
 from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tx import Tx
 
@@ -75,7 +76,7 @@ def survey_health(
         incidents_only: Describe only incidents. The totals still count every blocker.
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
-        for_alerts: Read every unacknowledged dead letter, and report a failure as failing only while work waits.
+        for_alerts: Read every unacknowledged dead letter, skip slowed tenants, and count only waiting work as failing.
     """
     tx = with_cached_reads(tx)
     failures = failures or CurrentFailures(tx, now, tenant)
@@ -86,9 +87,10 @@ def survey_health(
     survey.add_hangs()
     survey.add_stalls()
     survey.add_stopped_sequences()
-    is_complete = survey.add_failures(failures, needs_waiting=for_alerts)
+    is_complete = survey.add_failures(failures, for_alerts=for_alerts)
     if within == _EVERYTHING:
-        add_dead_letters(survey.blockers, tx, tenant, survey.failure_groups, is_exhaustive=for_alerts)
+        if not for_alerts:
+            survey.add_slowed_tenants()
         survey.add_background_work()
         sources = unsent.find_sources(tx, now)
         if sources.has_event_schedules:
@@ -113,7 +115,7 @@ class _Survey:
         self._ignored_handlers = ignored_handlers
         self._finder = CauseFinder(tx, now, tenant, is_confined=tenant is not None)
         self.blockers = BlockerList(now, self._finder.names)
-        self.failure_groups: tuple[FailureGroup, ...] = ()
+        self._has_failures = False
         lost = [group for group in self._finder.activity.running if group.condition == WaitCondition.LOST]
         self.groups = list(filter(self._includes, [*self._read_waiting(), *lost, *backlog.awaiting_turn(tx, now)]))
 
@@ -190,31 +192,52 @@ class _Survey:
             example = None if queue.replay else head.delivery  # only its replay can send a reserved dead letter
             self.blockers.add(self._finder.of_sequence(queue, head), queue.behind, example)
 
-    def add_failures(self, failures: CurrentFailures, *, needs_waiting: bool) -> bool:
-        """Add the failure groups that need attention, and return whether the whole failed backlog was examined."""
+    def add_failures(self, failures: CurrentFailures, *, for_alerts: bool) -> bool:
+        """Add the dead letters and failing groups, and return whether the whole failed backlog was examined."""
         report = failures.report(_MAX_FAILURE_GROUPS)
-        self.failure_groups = report.groups
+        self._has_failures = bool(report.groups)
         groups = [group for group in report.groups if self._within in _scopes(group)]
-        groups = [group for group in groups if group.waiting or not needs_waiting]
+        needs_waiting = False
+        if self._within == _EVERYTHING:
+            handlers = add_dead_letters(self.blockers, self._tx, self._tenant, groups, is_exhaustive=for_alerts)
+            dying = set() if for_alerts else handlers  # an alert reports dead work only as dead letters
+            groups = [group for group in groups if group.waiting or (dying and group.handler in (None, *dying))]
+            needs_waiting = WEBHOOK not in dying
         self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
         for group in groups:
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
-                describe = partial(
-                    wording.failing,
-                    group.subject,
-                    group.cause,
-                    group.recover_command,
-                    is_imported=group.is_imported,
-                )
-                severity, scope = (
-                    WARNING if self._is_paused(group) else INCIDENT,
-                    CauseScope(group.kind.value, group.name, group.tenant),
-                )
-                cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
-                self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example)
+                self._add_failing_jobs(group)
         self._add_failing_destinations(failures, groups, needs_waiting)
         return report.complete
+
+    def _add_failing_jobs(self, group: FailureGroup) -> None:
+        subject, command = group.subject, group.recover_command
+        tenants = [] if group.more or group.tenant else [entry.tenant for entry in group.top_tenants]
+        if (tenant := sole_tenant(tenants)) and command:
+            subject += wording.of_tenant(tenant)
+            command += "" if "tenant" in group.filters else wording.tenant_option(tenant)
+        describe = partial(wording.failing, subject, group.cause, command, is_imported=group.is_imported)
+        severity = WARNING if self._is_paused(group) else INCIDENT
+        scope = CauseScope(group.kind.value, group.name, group.tenant)
+        cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
+        self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example, tenants)
+
+    def add_slowed_tenants(self) -> None:
+        """Add the jobs that are slowed after failures. A sample of a large backlog may contain none of them."""
+        partly_read = {group.handler for group in self.groups if group.more}
+        is_postponed = partly_read or any(group.condition == WaitCondition.LATER for group in self.groups)
+        if not (self._has_failures and is_postponed):
+            return
+        sizes = Counter[tuple[str, str, str]]()
+        for group in self.groups:
+            sizes[group.destination, group.tenant, group.handler] += group.size
+        for work, since_at in failing_work.list_slowed(self._tx, self._tenant, _MAX_LOOKUPS).items():
+            _, tenant, handler = work
+            if sizes[work] or handler in partly_read:
+                scope, describe = CauseScope("tenant", tenant, tenant), partial(wording.slowed, handler, tenant)
+                cause = Cause(BlockerCode.SLOWED, WARNING, scope, since_at, describe, detail=handler)
+                self.blockers.add(cause, Count(sizes[work], handler in partly_read))
 
     def _is_paused(self, group: FailureGroup) -> bool:
         paused = [entry for entry in group.top_tenants if Gate(GateKind.TENANT, entry.tenant) in self._finder.pauses]

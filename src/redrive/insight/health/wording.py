@@ -79,6 +79,11 @@ def of_tenant(tenant: str) -> str:
     return "" if tenant in ("default", NO_OWNER) else f" of tenant {tenant}"
 
 
+def tenant_option(tenant: str | None) -> str:
+    """Return the option that limits a command to a tenant, with a leading space."""
+    return "" if tenant is None else f" --tenant {shlex.quote(tenant)}"
+
+
 def _since(at: int | None, now: int) -> str:
     return "" if at is None else f" since {format_time(at, now)}"
 
@@ -223,11 +228,10 @@ def held(group: BacklogGroup) -> Wording:
 
 
 def withheld(tenant: str | None) -> Wording:
-    option = "" if tenant is None else f" --tenant {shlex.quote(tenant)}"
     return Wording(
         "after_delete jobs are withheld, because other rows have their values",
         "running one may delete a file that is in use; review them, and cancel or resume each one",
-        f"redrive delivery list --held --destination {WITHHELD}{option}",
+        f"redrive delivery list --held --destination {WITHHELD}{tenant_option(tenant)}",
     )
 
 
@@ -263,6 +267,14 @@ def failing(subject: str, cause: str, command: str | None, *, is_imported: bool 
     return Wording(f"{subject} {cause}", f"fix the cause{check}, then recover the deliveries", command)
 
 
+def slowed(handler: str, tenant: str) -> Wording:
+    return Wording(
+        f"{handler} jobs{of_tenant(tenant)} keep failing, and are slowed until one succeeds",
+        "see why",
+        f"redrive failures{tenant_option(tenant)}",
+    )
+
+
 def unsent(events: UnsentEvents) -> Wording:
     subject = f"destination {events.name}{of_tenant(events.tenant)}"
     summary = f"nobody receives the events of type {events.event_type} that name {subject}"
@@ -285,11 +297,10 @@ def unsent_jobs(jobs: UnsentJobs) -> Wording:
 
 def stuck_schedule(schedule: StuckSchedule) -> Wording:
     owner = "" if schedule.tenant is None else of_tenant(schedule.tenant)
-    option = "" if schedule.tenant is None else f" --tenant {shlex.quote(schedule.tenant)}"
     return Wording(
         f"schedule {schedule.name}{owner} cannot publish its event: {schedule.error or 'workers log the reason'}",
         "check that its destination exists and subscribes to the event type",
-        f"redrive destination list{option}",
+        f"redrive destination list{tenant_option(schedule.tenant)}",
     )
 
 

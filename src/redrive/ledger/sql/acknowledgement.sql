@@ -11,6 +11,7 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
 -- $1 tenant, or null for all $2 the reason that an endpoint records when its customer disables it $3 cap $4 ignored handler
 WITH letters AS MATERIALIZED (
   SELECT dead_letter, seq, handler, destination, category, died_at, CASE WHEN cause = 'imported' THEN scope END AS task,
+         tenant, coalesce(CASE WHEN cause = 'imported' THEN last_at END, died_at) AS failed_at,
          handler = 'webhook' AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint) AS is_endpoint
   FROM (
     SELECT * FROM (SELECT * FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
@@ -21,18 +22,43 @@ WITH letters AS MATERIALIZED (
   ) AS newest
   WHERE handler <> $4::text
     AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
-), grouped (handler, destination, task, category, status, error, location, size, since_at, newest) AS (
+), grouped (handler, destination, task, category, status, error, location, size, since_at, newest, failed_at, tenant) AS (
   SELECT l.handler, CASE WHEN l.handler = 'webhook' THEN l.destination END, l.task, l.category, a.status,
-         CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, count(*), min(l.died_at), max(l.dead_letter)
+         CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, count(*), min(l.died_at), max(l.dead_letter),
+         min(l.failed_at), CASE WHEN min(l.tenant) = max(l.tenant) THEN min(l.tenant) END
   FROM letters l LEFT JOIN {schema}.attempt a
     ON a.seq = l.seq AND a.fence = (SELECT max(n.fence) FROM {schema}.attempt n WHERE n.seq = l.seq)
   WHERE NOT l.is_endpoint GROUP BY 1, 2, 3, 4, 5, 6, 7
   UNION ALL
-  SELECT '', NULL, NULL, '', NULL, NULL, NULL, count(*), min(died_at), max(dead_letter)
+  SELECT '', NULL, NULL, '', NULL, NULL, NULL, count(*), min(died_at), max(dead_letter), min(failed_at), NULL
   FROM letters WHERE is_endpoint GROUP BY is_endpoint
 )
 SELECT g.handler, g.destination, g.task, g.category, g.status, g.error, g.location, g.size, g.since_at, t.name, t.tenant,
        (SELECT d.delivery_id FROM {schema}.delivery d
-        WHERE d.seq = (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest))
+        WHERE d.seq = (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest)),
+       g.failed_at, g.tenant
 FROM grouped g LEFT JOIN {schema}.destination t ON t.destination_id = g.destination
 ORDER BY g.newest DESC
+
+-- name: alert_dead_outcomes
+-- The outcomes of a period's dead letters that have the same failure as an example.
+-- $1 first death $2 last death $3 the examples' seqs $4 1 to include all customers' endpoints
+WITH letters AS MATERIALIZED (
+  SELECT l.seq, l.handler, CASE WHEN l.handler = 'webhook' THEN l.destination END AS destination, l.category, a.status,
+         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location,
+         CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
+         (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = l.seq) AS disposition,
+         (SELECT max(CASE WHEN x.state || '' = 'discarded' THEN 'cancelled'
+                          WHEN x.state || '' = 'open' AND x.acknowledged_at IS NOT NULL THEN 'acknowledged' END)
+          FROM {schema}.dead_letter x WHERE x.seq = l.seq) AS decision
+  FROM {schema}.dead_letter l LEFT JOIN {schema}.attempt a
+    ON a.seq = l.seq
+   AND a.fence = (SELECT max(n.fence) FROM {schema}.attempt n WHERE n.seq = l.seq AND n.generation <= l.generation)
+  WHERE l.died_at BETWEEN $1::bigint AND $2::bigint
+)
+SELECT DISTINCT CASE WHEN disposition IN (2, 3) THEN 'recovered' WHEN disposition = 5 THEN 'cancelled' ELSE decision END
+FROM (SELECT disposition, decision, destination,
+             max(CASE WHEN seq = ANY (ARRAY(SELECT j.value FROM unnest($3::text::bigint[]) AS j (value))) THEN 1 END)
+               OVER (PARTITION BY handler, destination, task, category, status, error, location) AS has_example
+      FROM letters) AS marked
+WHERE has_example = 1 OR ($4::bigint = 1 AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint))

@@ -205,10 +205,11 @@ SELECT handler, min(at) FROM (
 -- name: backlog_dead_letters
 -- A capped count of the open dead letters and the earliest of those counted, without the endpoints that their customers
 -- have disabled. $1 tenant, or null for all $2 the reason that such an endpoint records $3 cap
-SELECT count(*), min(died_at) FROM (
-  SELECT died_at FROM (
-    SELECT destination, died_at FROM {schema}.dead_letter WHERE state = 'open' AND $1::text IS NULL
-    UNION ALL SELECT destination, died_at FROM {schema}.dead_letter WHERE state = 'open' AND tenant = $1::text
+-- The last column counts those that a user has acknowledged. A migration acknowledges with the time 0.
+SELECT count(*), min(died_at), count(nullif(acknowledged_at, 0)) FROM (
+  SELECT died_at, acknowledged_at FROM (
+    SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND $1::text IS NULL
+    UNION ALL SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND tenant = $1::text
   ) AS letters
   WHERE destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
   LIMIT $3::bigint

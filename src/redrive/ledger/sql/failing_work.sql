@@ -31,6 +31,11 @@ SELECT * FROM failing_work WHERE destination = ?1 AND tenant IN (SELECT value FR
 UNION SELECT * FROM failing_work INDEXED BY failing_work_postponed WHERE destination = ?1 AND queues IS NOT NULL
 UNION SELECT * FROM (SELECT * FROM failing_work WHERE destination = ?1 ORDER BY first_at DESC LIMIT 100)
 
+-- name: failing_work_slowed
+-- $1 tenant, or null for all $2 limit
+SELECT destination, tenant, handler, slowed_at FROM {schema}.failing_work
+WHERE queues IS NOT NULL AND slowed_at IS NOT NULL AND tenant = coalesce($1::text, tenant) LIMIT $2::bigint
+
 -- name: failing_work_save
 INSERT INTO {schema}.failing_work (destination, tenant, handler, first_at, last_at, failures, busy_us, slowed_at, last_due_at, queues)
 VALUES ($1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::bigint, $7::bigint, $8::bigint, $9::bigint, $10::text)

@@ -316,7 +316,12 @@ def last_finishes(tx: Tx, now: int) -> dict[str, int]:
     return dict(tx.rows(sql("backlog_last_finishes"), (now - HOUR,)))
 
 
-def count_dead_letters(tx: Tx, tenant: str | None) -> tuple[Count, int | None]:
-    """Return the number and age of the open dead letters, except those of endpoints that customers disabled."""
-    count, died_at = tx.rows(sql("backlog_dead_letters"), (tenant, DISABLED_MANUALLY, _MAX_COUNTED + 1))[0]
-    return Count(min(count, _MAX_COUNTED), count > _MAX_COUNTED), died_at
+def count_dead_letters(tx: Tx, tenant: str | None) -> tuple[Count, int | None, bool]:
+    """Return the number and age of the open dead letters, and whether users are known to have acknowledged them all.
+
+    Those of endpoints that customers disabled are left out.
+    """
+    count, died_at, acknowledged = tx.rows(sql("backlog_dead_letters"), (tenant, DISABLED_MANUALLY, _MAX_COUNTED + 1))[
+        0
+    ]
+    return Count(min(count, _MAX_COUNTED), count > _MAX_COUNTED), died_at, acknowledged == count <= _MAX_COUNTED

@@ -20,6 +20,11 @@ def load(tx: Tx, destination: str, tenants: Collection[str]) -> list[Streak]:
     ]
 
 
+def list_slowed(tx: Tx, tenant: str | None, limit: int) -> dict[tuple[str, str, str], int]:
+    """Return the time since which jobs have been slowed, by destination, tenant and handler."""
+    return {(row[0], row[1], row[2]): row[3] for row in tx.rows(sql("failing_work_slowed"), (tenant, limit))}
+
+
 @contextmanager
 def editing(tx: Tx, now: int, destination: str, tenants: Collection[str] = ()) -> Iterator[Streaks]:
     """Lock the destination's breaker window, yield the streaks that :func:`load` returns, and store the changes."""
