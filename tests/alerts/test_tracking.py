@@ -128,6 +128,7 @@ def test_storm_reports_new_incidents_within_five_minutes_until_ten_notices_are_s
             current.append(replace(blocker(str(minute), codes[minute % 4]), since_at=timeline.now))
         for notice in timeline.run(60, current if minute < 65 else (), step=30):
             minutes.append(minute)
+            assert len(minutes) > 10 or bool(notice["muted_until"]) == (len(minutes) == 10)
             reported += notice["count"] * (notice["status"] == "opened")
         assert reported >= len(current) - 4 or len(minutes) == 10
     assert reported == 40

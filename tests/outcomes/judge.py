@@ -3,10 +3,11 @@
 import math
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
 
-from tests.outcomes.scenario import BYSTANDER, DIGEST_S, HOUR, WAYS, Job
+from tests.outcomes.scenario import BYSTANDER, DIGEST_S, EPOCH_S, HOUR, WAYS, Job
 
 NOTICE_WITHIN_S, START_WITHIN_S, NOTICES_PER_HOUR = 300, 120, 10
 QUIET_PROFILES = ("day", "burst", "blip", "maintenance")
@@ -68,6 +69,7 @@ class Judge:
                 continue
             allowed_s = DIGEST_S if WAYS[flow.way].is_customers else NOTICE_WITHIN_S
             deadline = self._deadline(harm.start, allowed_s, flow if harm.kind == "stopped" else None)
+            deadline = self._after_muting(harm.start, deadline)
             if deadline < min(harm.end, self.scenario.end) and not self._has_alert(flow, harm.start, deadline):
                 yield f"{harm}, without a notice by {deadline:.0f} s"
 
@@ -148,6 +150,15 @@ class Judge:
                 resumed_at = next((step.at for step in steps if step.action == "resume"), math.inf)
                 deadline = max(start, resumed_at) + allowed_s
         return next((end + 90 for begin, end in self.scenario.skips if begin < deadline < end + 90), deadline)
+
+    def _after_muting(self, start, deadline):
+        """Extend a deadline if the hour's tenth notice announced a gap. A notice every five minutes would be twelve."""
+        for position, (at, notice) in enumerate(self.notices[NOTICES_PER_HOUR - 1 :]):
+            if at <= deadline and notice.get("muted_until"):
+                announced = datetime.fromisoformat(notice["muted_until"]).timestamp() - EPOCH_S
+                if (until := min(announced, self.notices[position][0] + HOUR + _IN_TRANSIT_S)) > start:
+                    return max(deadline, until + _IN_TRANSIT_S)
+        return deadline
 
     # The work that an alert is about.
 

@@ -10,14 +10,14 @@ from tests.outcomes.scenario import FAULTS, VICTIMS, WAYS, Fault, Flow, Scenario
 VICTIM, HEALTHY = Flow("task", "acme", "sync"), Flow("task", "globex", "sync")
 
 
-def broken_rules(result, notices=(), *, action=None, healthy_at=1, handler="sync", profile="incident"):
+def broken_rules(result, notices=(), *, action=None, healthy_at=1, handler="sync", profile="incident", **fields):
     """Judge one job with this result beside a healthy one. ``notices`` are (time, status) pairs of one alert."""
     scenario = Scenario(0, profile, "task", end=900, faults=[Fault("task", result, 0, math.inf, tenant="acme")])
     scenario.steps += [Step(400, action, VICTIM)] if action else []
     for flow in (VICTIM, HEALTHY):
         scenario.add_jobs(flow, 0)
     blocker = {"code": "failing", "scope": "handler", "name": handler}
-    alert = {"id": "alr_1", "code": "failing", "count": 1, "blockers": [blocker]}
+    alert = {"id": "alr_1", "code": "failing", "count": 1, "blockers": [blocker], **fields}
     notices = [(at, {**alert, "status": status}) for at, status in notices]
     names = {str(flow): ["sync"] for flow in scenario.flows}
     return set(Judge(scenario, [(1, 0, result), (healthy_at, 1, "ok")], notices, names).violations())
@@ -46,6 +46,13 @@ def test_notices_are_limited():
     assert not broken_rules("errors", [(60, "opened")] * 10)
     assert broken_rules("errors", [(60, "opened")] * 11) == {"noisy"}
     assert broken_rules("ok", [(60, "opened")], profile="blip") == {"noisy"}
+
+
+def test_only_a_tenth_notice_that_announces_the_gap_excuses_silence():
+    notice, muted = [(60, "opened")], {"muted_until": "2025-06-16T01:00:00Z"}
+    assert not broken_rules("rejection", notice * 10, handler="mail", **muted)
+    assert broken_rules("rejection", notice * 10, handler="mail") == {"unannounced"}
+    assert broken_rules("rejection", notice * 9, handler="mail", **muted) == {"unannounced"}
 
 
 def test_300_seeds_cover_every_combination():

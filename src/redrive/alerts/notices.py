@@ -13,6 +13,7 @@ from redrive.ledger.times import format_iso
 
 _AFTER_HANG: Final = "if ending the hang paused the work, it stays paused until you resume it; list the pauses"
 _NO_REMEDY: Final = "none is needed"
+_MUTED: Final = " [too many notices: until {}, only status and the console show new incidents]"
 _OUTCOMES: Final = {
     "acknowledged": "acknowledged (still open)",
     "cancelled": "cancelled or corrected",
@@ -39,6 +40,7 @@ class AlertNotice(TypedDict):
     remedy: str
     command: str
     blockers: list[dict[str, Any]]
+    muted_until: str | None
 
 
 def opened_notice(
@@ -64,7 +66,14 @@ def opened_notice(
             {**blocker.as_dict(), "command": blocker.command and hints.apply(blocker.command)}
             for blocker in blockers[:_MAX_LISTED]
         ],
+        muted_until=None,
     )
+
+
+def muting_notice(notice: AlertNotice, until: int) -> AlertNotice:
+    """Add the warning that this is the last notice for a while, so that the silence is not taken for good news."""
+    muted_until = format_iso(until)
+    return {**notice, "summary": notice["summary"] + _MUTED.format(muted_until), "muted_until": muted_until}
 
 
 def _command(blockers: Sequence[WorkBlocker]) -> str:
@@ -76,7 +85,7 @@ def _command(blockers: Sequence[WorkBlocker]) -> str:
 
 def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, is_confirmed: bool) -> AlertNotice:
     """Describe the end of an alert, with the ``outcomes`` of its dead letters."""
-    summary = opened["summary"]
+    summary = opened["summary"].removesuffix(_MUTED.format(opened.get("muted_until")))
     if outcomes:
         partly = "partly " if len(outcomes) > 1 else ""
         summary = f"dead letters were {', '.join(partly + _OUTCOMES[name] for name in outcomes)}; earlier: {summary}"
@@ -89,6 +98,7 @@ def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, i
         "remedy": _AFTER_HANG if opened["code"] == BlockerCode.HANGING else _NO_REMEDY,
         "command": current_hints().apply("redrive status"),
         "blockers": [{**blocker, "remedy": _NO_REMEDY, "command": None} for blocker in opened["blockers"]],
+        "muted_until": None,
     }
 
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents, sole_victim
 from redrive.alerts.harm import Example, FailedWork
-from redrive.alerts.notices import AlertNotice, opened_notice, resolved_notice
+from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 
@@ -159,6 +159,8 @@ class AlertTracker:
                 update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
                 notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update)
             self.sent.append((now, alert_id))
+            if (next_news_at := self._budget_allows_at(_NEWS_BUDGET)) > now:
+                notices[alert_id] = muting_notice(notices[alert_id], next_news_at)
         return list(notices.values())
 
     def review_times(self, unsent: Container[str], now: int) -> Iterator[int]:
