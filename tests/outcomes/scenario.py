@@ -86,7 +86,10 @@ class Step(NamedTuple):
     scope: str = "tenant"
 
     def targets(self, flow):
-        return flow.tenant == self.flow.tenant if self.scope == "tenant" else flow[::2] == self.flow[::2]
+        if self.scope == "tenant":
+            return flow.tenant == self.flow.tenant
+        shares_handler = flow.type == self.flow.type or WAYS[flow.way].is_customers  # all webhooks have one handler
+        return flow.way == self.flow.way and shares_handler
 
 
 @dataclass

@@ -15,7 +15,7 @@ from redrive.cleanup.reports.report import Standing, SweepView, latest_complete
 from redrive.cleanup.reports.stalls import find_stalled_sweep
 from redrive.cleanup.selection.target import SweptDatabases, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
-from redrive.domain.units import MINUTE
+from redrive.domain.units import MINUTE, SECOND
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, read_outcomes, update_outcome
@@ -23,6 +23,8 @@ from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, read_outcome
 REVIEW_INTERVAL_US: Final = MINUTE
 RETRY_GRACE_US: Final = 2 * MINUTE
 """How long retries may fix an error before it is reported."""
+_STALL_GRACE_US: Final = 80 * SECOND
+"""Long enough for the next review, and short enough for a notice within five minutes of the last progress."""
 
 
 class OutcomeTracker:
@@ -84,7 +86,7 @@ class OutcomeTracker:
                 may_recover = sweep.ended_at is None and sweep.cancelled_at is None and not sweep.awaits_confirmation
                 return outcome.with_problem(_summarize(sweep), now + (RETRY_GRACE_US if may_recover else 0), sweep.id)
             if stalled is not None:
-                return outcome.with_problem(f"{stalled} has stopped making progress", now + RETRY_GRACE_US, stalled)
+                return outcome.with_problem(f"{stalled} has stopped making progress", now + _STALL_GRACE_US, stalled)
             is_running = sweep is not None and sweep.admitted_at is not None
             return (
                 outcome._replace(problem=None, sweep=None) if is_running and not outcome.has_problem(now) else outcome
