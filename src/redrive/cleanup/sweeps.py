@@ -39,6 +39,7 @@ from redrive.cleanup.reports.report import (
     SweepView,
     TenantView,
     awaits_confirmation,
+    describe_later_confirmation,
     load_sweep,
 )
 from redrive.cleanup.restores.restore import Restore, RestoreReport, stop_partitions
@@ -709,7 +710,12 @@ class Sweeps:
         target = self._target_of(sweep)
         with target.read_transaction() as db:
             check_installed(db)
-            return listing.build_status(db, load_sweep(db, sweep), self._delivery_state)
+            row = load_sweep(db, sweep)
+            view = listing.build_status(db, row, self._delivery_state)
+            was_unconfirmed = view.unconfirmed_tenants or view.cancelled_by == confirmation.SUPERSEDED_BY
+            if was_unconfirmed and (advice := describe_later_confirmation(db, row)):
+                return replace(view, problem=f"{view.problem}; {advice}" if view.problem else advice)
+            return view
 
     def describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, run_sweep
 from tests.cleanup.model_tables import NOTES, table
+from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
 
 from redrive.errors import Conflict
@@ -38,8 +41,11 @@ def test_tenant_with_a_shortened_period_awaits_confirmation_alone(swept: Swept, 
         second = app.sweeps.run("notes", LATER)
         app.run(burst=True)
         assert (second.unconfirmed_tenants, swept.count("note")) == (("acme",), 100 + live_rows)
-        with pytest.raises(Conflict):
+        with pytest.raises(Conflict) as refusal:
             app.sweeps.confirm(first, reason="superseded")
+        for advice in (refusal.value.hint, app.sweeps.show(first).problem):
+            assert "acme" in advice
+            assert f"redrive sweep confirm {second.id}" in advice
         app.sweeps.confirm(second.id, reason="the customer chose 30 days")
         app.run(burst=True)
         assert (app.sweeps.show(second.id).is_whole, swept.count("note")) == (True, live_rows)
@@ -86,3 +92,29 @@ def test_period_of_zero_can_mean_forever(swept: Swept) -> None:
     with swept.app(notes={**NOTES, "tenants": {**PERIODS, "forever": 0}}) as app:
         assert app.sweeps.impact("notes").invalid_period_tenants == ()
         assert (app.sweeps.show(run_sweep(app)).is_whole, swept.notes()) == (True, [0])
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_commands_name_the_next_step(swept: Swept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    create_tenants(swept, 0)
+    table(swept, "invoice", "note INTEGER REFERENCES note", (0,))
+    policy = {**NOTES, "max_share": "20%"}
+    settings = "".join(f"{name} = {json.dumps(value)}\n" for name, value in {**policy, "database": swept.url}.items())
+    (tmp_path / "redrive.toml").write_text(f"[cleanup.notes]\n{settings}")
+    monkeypatch.chdir(tmp_path)
+
+    def output(*arguments: str) -> str:
+        result = ok("sweep", *arguments, "--ledger", swept.ledger, "-o", "table")
+        return result.out + result.err
+
+    swept.do("UPDATE note SET at = '2020-01-01'")
+    with swept.app(notes=policy) as app:
+        first, second = (app.sweeps.run("notes", at).id for at in (AT, LATER))
+        assert output("show", first).endswith(f"sweep confirm {second} --reason TEXT\n")
+        app.sweeps.confirm(second, reason="expected")
+        app.sweeps.cancel(second, reason="not now")
+        app.run(burst=True)
+    shown = output("show", second)
+    assert "2 of 2 ended (2 stopped early)" in shown
+    assert f"sweep resume {second}" in shown
+    assert ["unblock" in output("check", "notes", *flags) for flags in ([], ["--notes"])] == [True, False]

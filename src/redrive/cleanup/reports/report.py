@@ -187,6 +187,17 @@ def tenants_await_confirmation(db: Connection, row: Any) -> bool:
     return not db.scalar(sa.select(sa.exists().where(SWEEP.c.policy == row.policy, SWEEP.c.due_at > row.due_at)))
 
 
+def describe_later_confirmation(db: Connection, row: Any) -> str | None:
+    """Return how to confirm the policy's latest sweep, if it is later than this one and awaits confirmation."""
+    later = sa.select(SWEEP).where(SWEEP.c.policy == row.policy, SWEEP.c.due_at > row.due_at)
+    latest = db.execute(later.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
+    if latest is None or not (awaits_confirmation(latest) or tenants_await_confirmation(db, latest)):
+        return None
+    reason = latest.cancelled_why or SweepOmissions.from_subject(latest.subject).reason
+    command = f"redrive sweep confirm {latest.sweep} --reason TEXT"
+    return f"a later sweep awaits confirmation: {reason}; to proceed, run: {command}"
+
+
 def build_sweep_view(db: Connection, row: Any) -> SweepView:
     """Summarise a sweep's current state from its database row and the totals of its partitions.
 

@@ -10,7 +10,12 @@ from sqlalchemy import Connection
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.reports.report import awaits_confirmation, load_sweep, tenants_await_confirmation
+from redrive.cleanup.reports.report import (
+    awaits_confirmation,
+    describe_later_confirmation,
+    load_sweep,
+    tenants_await_confirmation,
+)
 from redrive.errors import Conflict
 
 SUPERSEDED_BY: Final = "redrive"
@@ -21,7 +26,8 @@ def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) 
     """Return a sweep's row. Raises :class:`Conflict` unless it can be confirmed."""
     row = load_sweep(db, sweep)
     if not (awaits_confirmation(row) or tenants_await_confirmation(db, row)):
-        raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=f"see: redrive show {sweep}")
+        hint = describe_later_confirmation(db, row) or f"see: redrive show {sweep}"
+        raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=hint)
     if row.policy_version != policy.version:
         hint = f"start a new sweep: redrive sweep run {policy.name}"
         raise Conflict(f"the policy has changed since {sweep} was counted", param="sweep", hint=hint)

@@ -61,7 +61,10 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         counts = sa.select(sa.func.count(), sa.func.count(sample) - sa.func.count(sample.distinct()))
         row_count, repeat_count = catalog.db.execute(counts).one()
         if column.name not in chosen and repeat_count > row_count * _MAX_REPEATED_SHARE:
-            message = f"many rows have the same {lookup}, so their after_delete jobs will be withheld"
+            message = (
+                f"{lookup} repeats another row's value in {repeat_count:,} of {row_count:,} sampled rows; "
+                "an after_delete job is withheld if another row still has its value"
+            )
             yield False, message, "set the job's check_reuse to the columns that identify the files that it removes"
         elif row_count > _SMALL_TABLE_ROWS and not catalog.has_index(lookup.table, lookup.columns):
             message = f"checking after_delete jobs for reused values may scan {lookup}, which has no index"

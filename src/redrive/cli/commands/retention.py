@@ -84,7 +84,7 @@ def check(
         for rehearsal in rehearsals:
             print_rehearsal(session.out, rehearsal)
         for impact in impacts:
-            print_impact(session.out, impact)
+            print_impact(session.out, impact, suggest_notes=not notes)
     else:
         details = {"impacts": [impact.as_dict() for impact in impacts]}
         if rehearse:

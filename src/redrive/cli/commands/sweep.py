@@ -235,12 +235,14 @@ def show(session: CliSession, sweep: Sweep) -> int | None:
         ("policy", f"{view.policy}, version {view.policy_version}"),
         ("deletes before", format_utc(view.cutoff_at)),
         ("took", "-" if view.duration_us is None else format_span(view.duration_us)),
-        ("partitions", f"{view.done:,} of {view.partitions:,} done"),
+        ("partitions", f"{view.done:,} of {view.partitions:,} {_progress_text(view)}"),
         ("rows", f"{view.deleted:,} deleted, {kept_text}"),
     ]
     session.out.print_fields(facts)
     print_archive(session.out, view.archive)
     _print_problem(session, view)
+    if view.cancelled_at is not None:
+        _print_cancellation(session, view)
     return 0
 
 
@@ -356,7 +358,8 @@ def _print_summary(session: CliSession, view: SweepView) -> None:
         session.out.document(view.as_dict())
         return
     session.out.line(
-        f"{view.id}: {_state_text(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
+        f"{view.id}: {_state_text(view)}, "
+        f"{view.done:,} of {plural(view.partitions, 'partition')} {_progress_text(view)}; "
         f"{plural(view.deleted, 'row')} from before {format_utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
     print_archive(session.out, view.archive)
@@ -371,6 +374,18 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
         session.out.line(f"to proceed, run: redrive sweep confirm {view.id} --reason TEXT")
     elif view.blocked:
         session.out.line(f"to see how to unblock them, run: redrive sweep check {view.policy} --notes")
+
+
+def _print_cancellation(session: CliSession, view: SweepView) -> None:
+    from redrive.cleanup.runs.confirmation import SUPERSEDED_BY
+
+    session.out.line(view.problem or _state_text(view))
+    if view.cancelled_by != SUPERSEDED_BY and (view.stopped or view.ended_at is None):
+        session.out.line(f"expired rows may remain; to continue, run: redrive sweep resume {view.id}")
+
+
+def _progress_text(view: SweepView) -> str:
+    return f"ended ({view.stopped:,} stopped early)" if view.stopped else "done"
 
 
 def _state_text(view: SweepView) -> str:

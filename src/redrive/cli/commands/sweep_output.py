@@ -56,13 +56,13 @@ def describe_held(count: int) -> str:
     return f", and keep {count:,} held" if count else ""
 
 
-def print_impact(out: Output, impact: Impact) -> None:
+def print_impact(out: Output, impact: Impact, *, suggest_notes: bool = True) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
     out.line(f"{impact.policy}: the policy covers rows {describe_cutoff(impact)}")
-    print_impact_counts(out, impact)
+    print_impact_counts(out, impact, suggest_notes=suggest_notes)
 
 
-def print_impact_counts(out: Output, impact: Impact) -> None:
+def print_impact_counts(out: Output, impact: Impact, *, suggest_notes: bool = True) -> None:
     """Print a sweep's affected tables, holds and warnings."""
     from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
     from redrive.cleanup.selection.impact import format_percent
@@ -93,7 +93,7 @@ def print_impact_counts(out: Output, impact: Impact) -> None:
         out.line("no legal holds are configured")
     for table, count in impact.blocked_by.items():
         out.line(f"blocked by {table}: {plural(count, 'expired row')}")
-    if impact.blocked_by:
+    if impact.blocked_by and suggest_notes:
         out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy} --notes")
     if impact.invalid_period_tenants:
         out.warn(describe_invalid_periods(impact.invalid_period_tenants))
