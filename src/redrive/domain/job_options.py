@@ -43,7 +43,7 @@ class JobOptions(NamedTuple):
     message: str | None = None
     """A consumed message's headers and properties, from :func:`redrive.domain.message.encode_metadata`."""
     reuse_check: str | None = None
-    """For an ``after_delete`` job, when its values were checked for reuse, and how to check them again."""
+    """When an ``after_delete`` job was checked for reuse, and how to check it again. Empty if it needs no check."""
     swept_tenant: str | None = None
     """The tenant whose rows a sweep's job concerns, if the job is stored under another name."""
 

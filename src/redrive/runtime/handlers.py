@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from redrive.bridge.outbox import open_outboxes
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import CLEANUP, has_registered_destinations
 from redrive.ledger.opening import is_postgres
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import open_files
@@ -52,6 +52,7 @@ async def open_handlers(
     jobs = wrap_jobs(app)
     for job in jobs.values():  # the cleanup code is imported only when a job needs it
         job.screen = lambda lease: app.cleanup_policies.late_jobs.screen(lease)
+        job.screens_all_jobs = CLEANUP in jobs and bool(app.cleanup_policies.late_jobs.checked_fields(job.name))
     destination_cache = DestinationCache(
         app.ledger, app.address_policy, signing=app.signing, endpoint_policy=app.endpoint_address_policy
     )

@@ -192,7 +192,8 @@ class CleanupPolicies(ReportsWrongTypes):
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
         app, first_partition = self._app, partitions[0]
         policy = self._policies[first_partition.policy]
-        separate = job_separator(self.target(policy.name), policy, {partition.tenant for partition in partitions})
+        tenants = {partition.tenant for partition in partitions}
+        separate = job_separator(app.ledger, self.target(policy.name), policy, tenants)
         payload = {"policy": first_partition.policy, "sweep": first_partition.sweep}
         spec = JobSpec(
             HANDLER,

@@ -166,6 +166,8 @@ class JobHandler:
         """Receives the delivery ID and the exception of an attempt that will not be retried."""
         self.screen: Callable[[Lease], Awaitable[Outcome | None]] | None = None
         """Returns an outcome if a job that a sweep has enqueued must not start."""
+        self.screens_all_jobs = False
+        """Whether a job without options can be a sweep's, because a policy's ``after_delete`` names this handler."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -215,7 +217,7 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return _UNDECODABLE
-        if lease.options is not None and (refusal := await self.refusal(lease)) is not None:
+        if (lease.options is not None or self.screens_all_jobs) and (refusal := await self.refusal(lease)) is not None:
             return refusal
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
@@ -237,7 +239,7 @@ class JobHandler:
     async def refusal(self, lease: Lease) -> Outcome | None:
         """Return the outcome of a job that :attr:`screen` stops, or that was paused during a slow check."""
         options = options_of(lease.options)
-        if self.screen is None or not (options.reuse_check or options.swept_tenant):
+        if self.screen is None or not (options.reuse_check or options.swept_tenant or self.screens_all_jobs):
             return None
         recheck_at = time.monotonic() + RECHECK_AFTER_S
         if (refusal := await self.screen(lease)) is not None or time.monotonic() < recheck_at:

@@ -14,6 +14,7 @@ from tests.support.broker_rig import connect, new_queue
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Permanent, Redrive, Retry
+from redrive.cleanup.database.archive_tables import OUTBOX
 from redrive.cleanup.policies.options import parse_policies
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.errors import InvalidInput
@@ -386,3 +387,45 @@ def test_opting_out_keeps_the_policy_version_and_rejects_unknown_columns() -> No
     for invalid in (["pth"], "false", [], 0):
         with pytest.raises(InvalidInput):
             parse(check_reuse=invalid)
+
+
+def test_unstamped_job_is_checked_even_if_it_arrives_after_a_check(swept: Swept) -> None:
+    swept.ledger = swept.url
+    add_files(swept)
+    with swept.app(notes=FILES) as app:
+        removed = record_jobs(app)
+        for number in (1, 3, 2):
+            app.enqueue(
+                "remove", {"path": f"f{number}"}, key=f"notes:2026-08-21T02:00Z/{'a' * 32}/{number}", tenant="acme"
+            )
+            app.run(burst=True)
+        assert (removed, len(withheld(app))) == (["f3"], 2)
+        for job in withheld(app):
+            app.resume(job, reason="checked")
+        app.enqueue("remove", {"path": "f1"}, key="the application's own", tenant="acme")
+        with table_searches() as searches:
+            app.run(burst=True)
+        assert (sorted(removed), searches) == (["f1", "f1", "f2", "f3"], [])
+        assert app.operations.verify().ok
+
+
+@pytest.mark.full_except("sqlite")
+def test_jobs_of_an_outbox_entry_without_lookups_share_a_check(swept: Swept) -> None:
+    add_files(swept, 3)
+    with swept.app(notes=FILES) as app:
+        enqueue_jobs(swept, app)
+        with swept.engine.begin() as db:
+            assert db.execute(sa.update(OUTBOX).values(payloads={})).rowcount
+        removed = record_jobs(app)
+        upload_again(swept, 1)
+        with table_searches() as searches:
+            app.run(burst=True)
+        assert (sorted(removed), len(withheld(app)), len(searches)) == (["f2", "f3"], 1, 1)
+
+
+@pytest.mark.full_except("sqlite")
+def test_check_counts_the_repeated_values(swept: Swept) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    with swept.app(notes=FILES) as app:
+        assert any("in 1 of 3 sampled rows" in finding.what for finding in app.sweeps.check())

@@ -14,7 +14,7 @@ from tests.cleanup.model_tables import CASCADE, ID, NOTES, OLD, table
 from tests.support.cli_rig import run, until
 from tests.support.swept_support import Swept
 
-from redrive import Redrive
+from redrive import Context, Permanent, Redrive
 from redrive.api import Api
 from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.client import Client
@@ -23,6 +23,8 @@ from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery.preview import Selection
 from redrive.testing.clock import Clock
 
 pytestmark = pytest.mark.slow
@@ -157,7 +159,7 @@ def test_one_kind_of_tenant_is_erased_under_any_column_name(swept: Swept, refere
 
 
 @contextmanager
-def project_files(swept: Swept, clock: Clock) -> Iterator[tuple[Redrive, list[tuple[str, str]]]]:
+def project_files(swept: Swept, clock: Clock, failures: int = 0) -> Iterator[tuple[Redrive, list[tuple[str, str]]]]:
     """Project 7 of organisation 8 has an expired file. Also yield the tenant and path of each job that runs."""
     table(swept, "project", f"{ID}, org INTEGER, at {swept.time}", (1, 7, OLD), (7, 8, OLD))
     columns = f"{ID}, project INTEGER REFERENCES project {CASCADE}, at {swept.time}, path TEXT"
@@ -166,7 +168,13 @@ def project_files(swept: Swept, clock: Clock) -> Iterator[tuple[Redrive, list[tu
     media = {**NOTES, "table": "media", "tenant": "project", "archive": "30d", "after_delete": job}
     swept.ledger = swept.url
     with swept.app(clock, projects=PROJECTS, media=media) as app:
-        app.handler("remove")(lambda context, payload: removed.append((context.tenant, payload["path"])))
+
+        @app.handler("remove")
+        def remove(context: Context, payload: dict[str, str]) -> None:
+            removed.append((context.tenant, payload["path"]))
+            if len(removed) <= failures:
+                raise Permanent
+
         yield app, removed
 
 
@@ -248,3 +256,58 @@ def test_health_of_an_organisation_omits_the_overdue_jobs_of_a_project_with_its_
             db.execute(sa.update(OUTBOX).values(payloads={"written_at": 1}, due_at=2**62))
         upkeep(app)
         assert [len(app.insight.health(tenant=name).blockers) for name in (None, "7")] == [1, 0]
+
+
+@pytest.mark.full_except("sqlite")
+def test_separate_jobs_can_be_resumed_replayed_and_purged(swept: Swept) -> None:
+    with project_files(swept, clock := Clock(), failures=1) as (app, removed):
+        sweep = app.sweeps.run("media", AT).id
+        app.sweeps.cancel(sweep, reason="not now")
+        app.run(burst=True)
+        assert swept.count("media")
+        for _ in range(2):
+            app.sweeps.resume(sweep)
+        app.run(burst=True)
+        end_undo_period(swept)
+        app.run(burst=True)
+        clock.advance("1h")
+        replay = app.plans.create(Selection(), reason="storage is back", start=True)
+        for _ in range(3):
+            app.releases.step(replay.id)
+            app.run(burst=True)
+            clock.advance("1m")
+        assert removed == [("7", "secret")] * 2
+        assert {job.tenant for job in app.operations.search(DeliveryFilter()).items} == {"redrive.swept/7"}
+        assert app.operations.verify().ok
+        clock.advance("800d")
+        app.operations.purge(RetentionRules.parse({"delivered": "1d", "no_op": "1d", "identity": "400d"}), actor="ada")
+        assert not app.operations.search(DeliveryFilter()).items
+        assert app.operations.verify().ok
+        assert app.sweeps.show(sweep).is_whole
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_separate_job_runs_in_a_copy_of_the_ledger(swept: Swept, database: str) -> None:
+    with project_files(swept, Clock()) as (app, _):
+        run_sweep(app, "media")
+        end_undo_period(swept)
+        upkeep(app)
+    result = run("ledger", "copy", "--ledger", swept.ledger, "--to", database, "--ledger-only")
+    assert result.code == 0, result
+    with Redrive(database) as copy:
+        tenants = []
+        copy.handler("remove")(lambda context, payload: tenants.append(context.tenant))
+        copy.run(burst=True)
+        assert (tenants, copy.operations.verify().ok) == (["7"], True)
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_jobs_keep_their_tenant_while_an_older_worker_runs(swept: Swept) -> None:
+    with project_files(swept, Clock()) as (app, removed):
+        app.run(burst=True)
+        swept.do("UPDATE worker SET version = '0.8.0', stopped_at = NULL")
+        run_sweep(app, "media")
+        end_undo_period(swept)
+        app.run(burst=True)
+        assert removed == [("7", "secret")]
+        assert {job.tenant for job in app.operations.search(DeliveryFilter()).items} == {"7"}

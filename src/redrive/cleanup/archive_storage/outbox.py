@@ -7,6 +7,7 @@ them. Each job's idempotency key is stored with it, which makes repeating a rela
 from __future__ import annotations
 
 import json
+import re
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -22,6 +23,7 @@ from redrive.process.shared_objects import create_dicts
 
 _CHECKED: Final = " after a reuse check"
 """Follows the handler of an entry that has lookups, so that releases before 0.9.0, which ignore them, skip it."""
+_JOB_KEY: Final = re.compile(r"([^:]+):[^/]+/[0-9a-f]{32}/[0-9]+")
 WRITTEN_AT: Final = sa.cast(OUTBOX.c.payloads["written_at"].as_string(), sa.BigInteger)
 """When an entry was written. NULL if a release before 0.9.0 wrote it."""
 create_dicts(WRITTEN_AT)
@@ -53,6 +55,8 @@ class OutboxEntry(NamedTuple):
     lookups: tuple[ReuseLookup, ...]
     check_reuse: bool | tuple[str, ...] = True
     """The setting for a worker that does not have the job's policy."""
+    is_planned: bool = True
+    """False if a release before 0.9.0 wrote the entry, so that its lookups are unknown."""
 
     @property
     def fields(self) -> frozenset[str]:
@@ -85,6 +89,7 @@ def add(
         payloads=payloads,
         lookups=tuple(lookups),
         check_reuse=True,
+        is_planned=True,
     )
 
 
@@ -99,7 +104,13 @@ def read(db: Connection, header: sa.Row[Any]) -> OutboxEntry:
     jobs = db.execute(sa.select(OUTBOX_PAYLOAD).where(OUTBOX_PAYLOAD.c.entry == header.id)).one()
     lookups = _parse_lookups(header.payloads.get("lookups", ()))
     handler = jobs.handler.removesuffix(_CHECKED)
-    return OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
+    entry = OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
+    return entry._replace(is_planned="lookups" in header.payloads)
+
+
+def policy_of_key(key: str | None) -> str | None:
+    """Return the policy in a job's idempotency key, or None if :func:`add` did not create the key."""
+    return match[1] if (match := _JOB_KEY.fullmatch(key or "")) else None
 
 
 def encode_stamp(entry: OutboxEntry, checked_at: int) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from itertools import permutations
+from typing import Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -23,7 +24,14 @@ from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.job_options import NO_OPTIONS
+from redrive.domain.ports import LIVE_US
 from redrive.errors import ConfigError
+from redrive.ledger.base import Ledger
+from redrive.ledger.migrate import is_older
+from redrive.ledger.statements import sql
+
+_FIRST_RELEASE: Final = "0.9.0.dev0"
+"""The oldest release whose workers read a job's ``swept_tenant``."""
 
 
 def separate_tenant(name: str) -> str:
@@ -32,16 +40,19 @@ def separate_tenant(name: str) -> str:
 
 
 def job_separator(
-    target: SweptDatabase, policy: RetentionPolicy, names: Collection[str]
+    ledger: Ledger, target: SweptDatabase, policy: RetentionPolicy, names: Collection[str]
 ) -> Callable[[NewDelivery], NewDelivery]:
     """Return a function that moves a job for one of ``names`` to its :func:`separate_tenant`, if that is ambiguous.
 
-    The job keeps its ID, so it is enqueued once even if a name becomes ambiguous between two tries.
+    The job keeps its ID, so it is enqueued once even if a name becomes ambiguous between two tries. Nothing is moved
+    while a worker runs that would ignore a pause of the name.
     """
     ambiguous = set[str]()
     if names:
         with target.read_transaction() as db:
             ambiguous.update(map(ledger_tenant, ambiguous_names(db, (policy, *policy.peers), names)))
+    if ambiguous and _has_older_workers(ledger):
+        ambiguous.clear()
 
     def separate(job: NewDelivery) -> NewDelivery:
         if job.tenant not in ambiguous:
@@ -50,6 +61,12 @@ def job_separator(
         return job._replace(tenant=separate_tenant(job.tenant), options=options)
 
     return separate
+
+
+def _has_older_workers(ledger: Ledger) -> bool:
+    since = ledger.estimate() - LIVE_US
+    workers = ledger.peek_sync(lambda tx: tx.rows(sql("migration_workers"), (since,)))
+    return any(is_older(version, _FIRST_RELEASE) for _, _, version in workers)
 
 
 def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names: Collection[str]) -> set[str]:

@@ -55,7 +55,7 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
     reject, stays in the outbox without delaying the others.
     """
     groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers(), ledger)), None
-    separate = job_separator(target, policy, {entry.tenant for entries in groups for entry in entries})
+    separate = job_separator(ledger, target, policy, {entry.tenant for entries in groups for entry in entries})
     separating_queue = queue._replace(prepare=lambda *job: separate(queue.prepare(*job)))
     for entries in groups:
         try:
@@ -108,7 +108,7 @@ def _relay(
     ledger: Ledger,
 ) -> None:
     jobs, held_jobs, rejected, problem = [], [], {}, ""
-    stamp = outbox.encode_stamp(entry, checked_at) if entry.check_reuse and entry.lookups else None
+    stamp = outbox.encode_stamp(entry, checked_at) if entry.check_reuse and entry.lookups else ""
     for key, payload in entry.payloads.items():
         try:
             job = queue.prepare(entry.handler, payload, key, ledger_tenant(entry.tenant))
@@ -118,7 +118,9 @@ def _relay(
         if key in withheld:
             held_jobs.append((job, withheld[key]))
         else:
-            jobs.append(job.with_options((job.options or NO_OPTIONS)._replace(reuse_check=stamp)))
+            jobs.append(
+                job.with_options((job.options or NO_OPTIONS)._replace(reuse_check=stamp if entry.is_planned else None))
+            )
     if held_jobs:
         ledger.transact_sync(partial(enqueue_withheld, ledger, held_jobs))
     if jobs:

@@ -2,7 +2,8 @@
 
 -- name: reuse_runnable_jobs
 -- A handler's jobs that are unfinished or can be replayed. $1 handler $2 first seq $3 end of the range
-SELECT d.seq, d.key, d.payload, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = d.seq)
+SELECT d.seq, d.key, d.tenant, d.destination, d.payload,
+       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = d.seq)
 FROM {schema}.delivery d
 WHERE d.seq >= $2::bigint AND d.seq < $3::bigint AND d.handler || '' = $1::text
   AND (SELECT s.disposition <= 1 OR (s.disposition = 4 AND (
