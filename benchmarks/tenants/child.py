@@ -12,8 +12,10 @@ import signal
 import sys
 import threading
 import time
+import timeit
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from statistics import median
 
 import psycopg
 
@@ -63,9 +65,7 @@ def throttle(app: Redrive) -> None:
 
 
 def status_ms(app: Redrive) -> float:
-    started_at = time.perf_counter()
-    read_status(app.ledger, 20)
-    return (time.perf_counter() - started_at) * 1000
+    return median(timeit.repeat(lambda: read_status(app.ledger, 20), number=1, repeat=5)) * 1000
 
 
 def busy(app: Redrive, tenants: list[str]) -> Figures:

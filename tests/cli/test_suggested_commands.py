@@ -145,7 +145,7 @@ class Operator:
 
     def _try(self, line: str) -> str | None:
         words = shlex.split(line)
-        if words[0] in LONG_RUNNING or "NAME" in line or "--help" in words:
+        if words[0] in LONG_RUNNING or "NAME" in line or "ID" in words or "--help" in words:
             return None
         words += [option for option in ("--yes", "--wait=1ms") if not usage_error(f"{line} {option}")]
         copy = f"copy-{len(self.results)}.db"
