@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from tests.cleanup.model_tables import NOTES
 from tests.support.swept_support import HOLDS, Swept
 
 from redrive import Redrive, Retry, Snooze
+from redrive.cleanup.runs.hung_partitions import RunningPartitions, record_stall
 from redrive.domain.gates import Gate, GateKind
 from redrive.testing.clock import Clock
 
@@ -184,3 +186,22 @@ def test_slow_sweep_is_no_incident(swept: Swept, rate: str) -> None:
         work(app, clock, 8)
         assert swept.notes()
         assert not incidents(app)
+
+
+def test_only_a_hanging_partition_delays_its_own_tenants_next_one(swept: Swept) -> None:
+    swept.make()
+    clock = Clock()
+    with swept.app(clock, notes=NOTES) as app:
+        running = RunningPartitions(lambda: app.ledger).running
+
+        def starts(tenant: str) -> bool:
+            with suppress(Retry), running("notes", tenant, "tuesday"):
+                return True
+            return False
+
+        with running("notes", "acme", "monday"):
+            clock.advance("2m")
+            assert starts("acme")
+            record_stall(app.ledger, "notes")
+            assert (starts("acme"), starts("globex")) == (False, True)
+        assert starts("acme")

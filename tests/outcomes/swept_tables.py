@@ -11,6 +11,7 @@ from tests.outcomes.scenario import EPOCH_S, FAULT_AT, SWEEP_INTERVAL_S, TENANTS
 from tests.outcomes.ways import Driver
 
 from redrive import current_context
+from redrive.cleanup.selection.target import SweptDatabase
 from redrive.errors import Conflict, NotFound
 
 
@@ -87,13 +88,13 @@ class Sweeps(Driver):
         return next(filter(None, (self.world.scenario.fault_of(job, time.monotonic()) for job in jobs)), None)
 
     def _inject_faults(self):
-        """Make a victim's connection attempts hang, or its deletions fail in the database driver."""
-        connect = sa.Engine.connect
+        """Make a victim's batches hang, or its deletions fail in the database driver."""
+        begin = SweptDatabase.write_transaction
 
-        def connect_slowly(engine):
+        def begin_slowly(database, **timeouts):  # before it takes SQLite's only write lock, which ignores the clock
             if (fault := self._current_fault()) and fault.kind == "hanging":
                 time.sleep(fault.end - time.monotonic())
-            return connect(engine)
+            return begin(database, **timeouts)
 
         def execute(cursor, statement, parameters, context):
             if "DELETE FROM" in statement and (fault := self._current_fault()):
@@ -102,7 +103,7 @@ class Sweeps(Driver):
                 elif fault.kind in _DATABASE_ERRORS:
                     raise _database_error(fault.kind, self.engine.name)
 
-        sa.Engine.connect = connect_slowly
+        SweptDatabase.write_transaction = begin_slowly
         sa.event.listen(sa.Engine, "do_execute", execute)
 
     def names(self, flow):

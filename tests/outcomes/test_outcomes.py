@@ -15,7 +15,7 @@ from tests.support.services.needs import ROOT
 from redrive import Redrive
 
 pytestmark = pytest.mark.slow
-DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 59, 136), "postgres": (69, 83)}
+DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 59, 136, 268), "postgres": (69, 83)}
 """0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 59, for one
 tenant's errors in 83, and for one tenant's shorter period in 136."""
 

@@ -13,6 +13,7 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.listing import build_status
 from redrive.cleanup.reports.report import Standing, SweepView, latest_complete
 from redrive.cleanup.reports.stalls import find_stalled_sweep
+from redrive.cleanup.runs.hung_partitions import record_stall
 from redrive.cleanup.selection.target import SweptDatabases, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
 from redrive.domain.units import MINUTE, SECOND
@@ -76,6 +77,8 @@ class OutcomeTracker:
             row = None if is_complete else db.execute(sweeps.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
             sweep = None if row is None else build_status(db, row, self._delivery_state)
             stalled = None if is_complete else find_stalled_sweep(db, self._ledger(), policy, first_due_at)
+        if stalled is not None:
+            record_stall(self._ledger(), policy.name)
 
         def change(outcome: SweepOutcome, now: int) -> SweepOutcome | None:
             if outcome.due_at != due_at:  # another process has ended it, or has started a later sweep

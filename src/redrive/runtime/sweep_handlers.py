@@ -16,6 +16,7 @@ from redrive.cleanup.outcomes import OutcomeTracker
 from redrive.cleanup.policies.options import parse_policies
 from redrive.cleanup.policies.policy import RetentionPolicy, with_shared_sources
 from redrive.cleanup.runs.admission import HANDLER, SweepPartition
+from redrive.cleanup.runs.hung_partitions import RunningPartitions
 from redrive.cleanup.runs.outbox_relay import JobQueue
 from redrive.cleanup.selection.target import SweptDatabase, SweptDatabases
 from redrive.cleanup.sweeps import Sweeps
@@ -80,6 +81,7 @@ class CleanupPolicies(ReportsWrongTypes):
         self._outcomes = OutcomeTracker(self._targets, lambda: app.ledger, self._partition_state)
         maintenance = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies, self._outcomes)
         self._progressed = maintenance.progressed
+        self._partitions = RunningPartitions(lambda: app.ledger)
         self.late_jobs = maintenance.late_jobs
         self.upkeep = maintenance.run
         """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
@@ -144,7 +146,8 @@ class CleanupPolicies(ReportsWrongTypes):
     def _clean(self, context: Context, job: Mapping[str, Any]) -> None:
         """Process one partition. This is the ``cleanup`` handler."""
         try:
-            self.sweeps.cleaner.clean(context, job)
+            with self._partitions.running(job["policy"], context.tenant, job["sweep"]):
+                self.sweeps.cleaner.clean(context, job)
         finally:
             self._progressed.add(job["policy"])
 

@@ -6,7 +6,7 @@
 --
 -- A schedule is busy while its last run is unfinished or, if that run started a sweep, while any of the newest
 -- partitions is. Partitions are matched by destination and by handler, since other jobs can share the destination. A
--- partition that is held, is retried after a failure, or waits under a tenant pause (gate kind 3), does not count
+-- partition that is held, hangs, is retried after a failure, or waits under a tenant pause (gate kind 3), does not count
 -- because it would block the sweeps of all other tenants. Scalar subqueries force one lookup per row regardless of
 -- planner statistics.
 SELECT s.name, s.timing, s.handler, s.worker,
@@ -17,7 +17,9 @@ SELECT s.name, s.timing, s.handler, s.worker,
        coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false)
          OR EXISTS (SELECT 1 FROM {schema}.delivery r WHERE r.seq = s.run_seq AND r.destination <> '' AND EXISTS (
            SELECT 1 FROM (
-             SELECT d.seq, (SELECT CASE WHEN p.hold = 0 AND p.attempt <= p.disposition THEN p.disposition END
+             SELECT d.seq, (SELECT CASE WHEN p.hold = 0 AND p.attempt <= p.disposition AND coalesce(p.started_at >= (
+                              SELECT m.ran_at FROM {schema}.maintenance m WHERE m.job = 'sweep stalled ' || r.destination
+                            ), true) THEN p.disposition END
                             FROM {schema}.delivery_state p WHERE p.seq = d.seq) AS disposition
              FROM {schema}.delivery d
              WHERE (d.destination, d.seq) >= (r.destination, -1)
