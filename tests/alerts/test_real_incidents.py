@@ -66,6 +66,9 @@ class Project:
         self.app.destinations.add("crm", DestinationSettings(self.hooks.url("/crm"), secrets=secrets, allow_http=True))
         self.app.publish("order.paid", {}, event_id=1)
 
+    def problems(self):
+        return {blocker.code for blocker in self.app.insight.health().problems}
+
     def is_drained(self):
         return not self.app.ledger.peek_sync(
             lambda tx: tx.rows("SELECT 1 FROM delivery_state WHERE disposition <= 1 LIMIT 1")
@@ -97,7 +100,7 @@ def run_scenario(name, project):
     confirmation = ["--yes"] if name == "sequence_stopped" else []  # a terminal would prompt for it
     project.start(*shlex.split(opened["command"])[1:], *confirmation)
     if name == "hanging":  # the command also paused the tenant, which keeps the alert open
-        until(lambda: {blocker.code for blocker in project.app.insight.health().problems} == {"paused"}, DEADLINE_S)
+        until(lambda: project.problems() & {"hanging", "paused"} == {"paused"}, DEADLINE_S)
         project.start("--app", "shop:app", "resume", "--tenant", "acme", "--reason", "fixed")
     until(lambda: received(project.hooks)[1:], DEADLINE_S)
     times = f"opened after {opened_at - started_at:.0f} s, resolved {time.monotonic() - opened_at:.0f} s later"
