@@ -12,6 +12,7 @@ from tests.support.engine_support import loopback_policy
 from tests.support.services import python
 
 from redrive import DestinationSettings, JobSpec, Policy, Redrive, WorkerSettings
+from redrive.insight.failures import snapshot
 from redrive.testing import Clock
 from redrive.webhooks.settings import SigningSecret
 
@@ -124,7 +125,8 @@ def test_incidents_are_reported_within_two_minutes_and_healthy_work_is_not(tmp_p
 
 @pytest.mark.promise("alerts-bounded")
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
-def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url):
+def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url, monkeypatch):
+    monkeypatch.setattr(snapshot, "_DUTY_CYCLE", 1)  # otherwise, the machine's speed decides when failures are counted
     clock, tenants = Clock(), [f"customer-{number}" for number in range(10_000)]
     options = {"secret_keys": ["any text of 32 characters or more"], "worker": WorkerSettings(slots=20)}
     with receiver() as hooks, create_app(url, clock, alerts=hooks.url(SECRET_PATH), **options) as app:
