@@ -168,7 +168,7 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
     assert (tenants()["acme"]["state"], tenants()["acme"]["remaining"]) == ("cancelled", 5)
     assert ok("sweep", "list", "-o", "json").json["items"][0]["cancelled_why"] == "wait for legal"
     assert f"{SWEEP}  cancelled by " in ok("sweep", "list").out
-    assert "3 of 3 done" in ok("sweep", "show", SWEEP).out
+    assert f"sweep resume {SWEEP}" in ok("sweep", "show", SWEEP).out
     assert ok("sweep", "resume", SWEEP, "-o", "json").json["cancelled_at"] is None
     run_worker()
     assert (shop.notes(), tenants()["acme"]["deleted"]) == (set(), 5)
