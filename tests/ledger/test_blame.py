@@ -148,6 +148,20 @@ def test_other_jobs_successes_do_not_use_up_a_failing_jobs_budget(traffic, fault
     assert Counter(request.job for request in traffic.failures()) == dict.fromkeys(jobs, attempts)
 
 
+@pytest.mark.full_except("sqlite")
+def test_retries_after_an_outage_respect_pauses_and_sequences(traffic):
+    traffic.fault, traffic.is_broken = "refused", lambda tenant, job_type: True
+    paused, ordered = traffic.add(["acme"], count=3), traffic.add(["globex"], count=3, sequence="order")
+    traffic.start_sequences()
+    traffic.run(20, step_s=5)
+    traffic.app.pause(tenant="acme", reason="investigating")
+    run_outage(traffic, ["initech"], 100)
+    traffic.run(10, step_s=5)
+    assert [request.job for request in traffic.requests if request.succeeded and request.job in ordered] == ordered
+    assert not [request for request in traffic.requests if request.job in paused and request.at_s >= 20]
+    assert traffic.app.operations.verify().problems == ()
+
+
 @pytest.mark.full_except("sqlite-retry-after")
 @pytest.mark.parametrize("fault", FAULTS)
 def test_type_that_fails_for_every_tenant_does_not_stop_another(traffic, fault):

@@ -78,6 +78,10 @@ class TenantTraffic:
             self.clock.advance(step_s)
             self.now_s += step_s
 
+    def start_sequences(self):
+        """Give each new sequence's first job its turn, as a worker's duty does."""
+        self._await(self.app.ledger.advance_turns())
+
     def fix(self):
         self.is_broken = lambda tenant, job_type: False
 
