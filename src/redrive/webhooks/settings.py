@@ -96,6 +96,8 @@ class DestinationSettings:
         signatures: Names of the signature formats and functions that sign each request, such as ``standard``,
             ``github``, ``stripe`` or ``svix``.
         channels: Up to 10 names. If there are any, the destination gets only the events that have one of them.
+        reports_outcomes: Read each job's outcome from the JSON body of a failed response, and retry any other failed
+            response. Only for an internal destination.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -125,6 +127,7 @@ class DestinationSettings:
     credential_scope: str | None = None
     signatures: tuple[str, ...] = _STANDARD_ONLY
     channels: tuple[str, ...] = ()
+    reports_outcomes: bool = False
 
     def __post_init__(self) -> None:
         parse_url(self.url)
@@ -223,6 +226,8 @@ class DestinationSettings:
             del data["signatures"]
         if not self.channels:
             del data["channels"]
+        if not self.reports_outcomes:
+            del data["reports_outcomes"]
         data["policy"] = json.loads(self.policy.spec())
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 
