@@ -221,6 +221,26 @@ def test_functions_views_and_casts_read_local_time(swept_managed: Swept, case: s
     assert kept(swept_managed, EXPIRING | INDIRECT[case], datetime.now(UTC)) == [1]
 
 
+CAST = "CREATE CAST (bigint AS timestamptz) WITH FUNCTION end_of"
+ENDED = "'SELECT id, 1, id FROM line WHERE until < now()'"
+HIDDEN = {
+    "cast": (CAST, "id::bigint::timestamptz < now()"),
+    "implicit_cast": (f"{CAST} AS IMPLICIT", "timestamptz_lt(int8(id), now())"),
+    "extension": (
+        "CREATE EXTENSION tablefunc; CREATE VIEW ended AS SELECT n FROM crosstab(" + ENDED + ") AS t (n int, m int)",
+        "id IN (TABLE ended)",
+    ),
+}
+
+
+@pytest.mark.parametrize("case", HIDDEN)
+def test_custom_casts_and_extensions_read_local_time(swept_postgres: Swept, case: str) -> None:
+    make_ending(swept_postgres)
+    definition, where = HIDDEN[case]
+    swept_postgres.do(definition)
+    assert kept(swept_postgres, {**EXPIRING, "where": where, "timezone": WEST}, datetime.now(UTC)) == [1]
+
+
 @pytest.mark.parametrize(("operator", "action", "linked"), [("<", "delete", [1]), (">", "set_null", [0, 1])])
 def test_child_in_only_some_zones_keeps_its_parent(swept: Swept, operator: str, action: str, linked: list[int]) -> None:
     make_ending(swept)

@@ -25,9 +25,11 @@ FROM generate_series(now(), now() - interval '30 years', interval '-1 month') AS
 -- name: zone_dependencies (postgres)
 -- What SQL on :table can reach by :names, directly or through views. The body of a function may read anything.
 -- Each of :whole_rows may be read without naming its columns. Operators are found in the text of :sql.
+-- Any cast may call any cast function, and an implicit one needs no syntax. Compiled functions are trusted if immutable.
 WITH RECURSIVE used (catalog, object, part) AS (
     SELECT tableoid, oid, 0 FROM pg_proc WHERE proname = ANY(CAST(:names AS name[]))
     UNION SELECT tableoid, oid, 0 FROM pg_operator WHERE strpos(:sql, oprname) > 0
+    UNION SELECT CAST('pg_proc' AS regclass), castfunc, 0 FROM pg_cast WHERE castcontext = 'i' OR :sql ~* '[:]{2}|cast'
     UNION SELECT c.tableoid, c.oid, attnum
     FROM pg_class c LEFT JOIN pg_attribute ON attrelid = c.oid AND attname = ANY(CAST(:names AS name[]))
     WHERE c.oid = to_regclass(:table) OR (:has_subquery AND relname = ANY(CAST(:names AS name[])))
@@ -37,7 +39,8 @@ WITH RECURSIVE used (catalog, object, part) AS (
 )
 SELECT bool_or(lacks_zone AND attnum = part) AS reads_local_time, bool_or(lacks_zone) AS may_read_local_time,
     bool_or(typcategory IN ('S', 'U')) AS reads_text,
-    bool_or(lanname NOT IN ('c', 'internal') AND pronamespace <> 'pg_catalog'::regnamespace) AS calls_function,
+    bool_or(CASE WHEN pronamespace = 'pg_catalog'::regnamespace THEN proname ~ '_to_xml'
+        ELSE lanname NOT IN ('c', 'internal') OR provolatile <> 'i' END) AS calls_function,
     bool_or(lacks_zone AND attnum = part AND object <> to_regclass(:table) AND attnum = ANY(partattrs))
         AS reads_partition_key,
     coalesce(string_agg(DISTINCT pg_get_viewdef(object), ' '), '') AS views
