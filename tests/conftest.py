@@ -154,7 +154,9 @@ def postgres() -> Iterator[PostgresServer]:
     from tests.support.services.process import fast_temp_dir
 
     folder = fast_temp_dir() / f"redrive-pg-{os.getpid()}-{os.urandom(3).hex()}"
-    with PostgresServer.start(folder, durable=False) as server, pytest.MonkeyPatch.context() as patch:
+    # Tests count page reads, which rise at random if an automatic ANALYZE's snapshot keeps dead index entries alive.
+    settings = {"autovacuum_naptime": "20d"}
+    with PostgresServer.start(folder, durable=False, settings=settings) as server, pytest.MonkeyPatch.context() as patch:
         # Closing an application that ran a worker waits for its LISTEN thread's next poll.
         patch.setattr("redrive.ledger.postgres.listen._POLL_S", 0.03)
         yield server
