@@ -38,7 +38,10 @@ class Request(NamedTuple):
 
 
 class TenantTraffic:
-    """``way`` is ``http`` for an internal destination, ``task`` for jobs that name a destination, or ``handler``."""
+    """``way`` is ``http`` for an internal destination, ``task`` for jobs that name a destination, or ``handler``.
+
+    ``fault`` is the name of a fault, or an outcome.
+    """
 
     def __init__(self, app, clock, runner):
         self.app, self.clock, self._await = app, clock, runner.run
@@ -98,7 +101,7 @@ class TenantTraffic:
             claim = self.app.ledger.claim(self._worker, sorted(self._routes), self._lanes.wants(free), 60 * SECOND)
             for lease in self._await(claim).leases:
                 is_broken = self.is_broken(lease.tenant, lease.handler.rpartition(".")[2])
-                outcome, duration_s = _ALL_FAULTS[self.fault] if is_broken else (DELIVERED, 0)
+                outcome, duration_s = _ALL_FAULTS.get(self.fault, (self.fault, 0)) if is_broken else (DELIVERED, 0)
                 job = int(bytes(lease.payload).partition(b'"n":')[2].partition(b"}")[0])
                 self.requests.append(Request(self.now_s, lease.tenant, job, not is_broken))
                 completion = AttemptCompletion.of(lease, outcome, self._random.random(), 1000 + duration_s * SECOND)

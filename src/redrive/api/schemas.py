@@ -95,7 +95,7 @@ def _destination_schema(schema_of: Of) -> dict[str, Any]:
     flags = {"removed": BOOLEAN, "is_endpoint": BOOLEAN, "is_internal": BOOLEAN}
     schema = required_object({**identity, **state, **flags, "etag": TEXT, **settings}, "A webhook destination.")
     # These are omitted when they have their default.
-    for name in ("credential_scope", "signatures", "channels", "is_endpoint", "is_internal"):
+    for name in ("credential_scope", "signatures", "channels", "reports_outcomes", "is_endpoint", "is_internal"):
         schema["required"].remove(name)
     return schema
 

@@ -170,6 +170,12 @@ OPTIONS: Final[Mapping[str, Any]] = {
         "Outcome of a TLS certificate error: permanent or retryable (default: permanent, or retryable if internal)",
         "OUTCOME",
     ),
+    "reports_outcomes": _option(
+        bool,
+        "--reports-outcomes/--no-reports-outcomes",
+        _RESPONSE_PANEL,
+        "Read an internal destination's job outcomes from its JSON responses, and retry other failures (default: off)",
+    ),
     "excerpt": _option(
         int,
         "--excerpt",

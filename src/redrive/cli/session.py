@@ -164,6 +164,7 @@ class CliSession:
                 queues=settings.queues,
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
+                task_defaults={"store_error_message": True} if settings.store_error_message else None,
             )
         _check_same_template(settings, app)
         app.configure_webhooks(

@@ -81,11 +81,11 @@ class RemoteDestinations(RemoteService):
             check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
         encoded = _encode_settings(settings)
         # Older servers reject these settings, so their defaults are sent only to change them.
-        if omitted := [setting for setting in ("signatures", "channels") if setting not in encoded]:
+        if omitted := [key for key in ("signatures", "channels", "reports_outcomes") if key not in encoded]:
             stored = current or self.get(name, tenant=tenant, actor=actor).settings
             for setting in omitted:
                 if getattr(stored, setting) != getattr(settings, setting):
-                    encoded[setting] = list(getattr(settings, setting))
+                    encoded[setting] = getattr(settings, setting)
         body = {"settings": encoded, "tenant": _tenant_param(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
         return _decode_destination(http.post(_path(name), body, method="PATCH"))

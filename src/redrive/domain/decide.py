@@ -15,7 +15,7 @@ from redrive.domain.effect import may_have_taken_effect
 from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.units import SECOND
+from redrive.domain.units import MINUTE, SECOND
 
 OWN_FAULTS_PER_ATTEMPT: Final = 20
 """Every 20th consecutive local fault counts as an attempt, so that a persistent fault exhausts the retry budget."""
@@ -28,6 +28,9 @@ OWN_FAULT_DOUBLINGS: Final = 5
 
 UNCOUNTED_FAULT_DOUBLINGS: Final = 8
 """The same (to 256 s) for a local fault that never counts as an attempt, and so may last for days."""
+
+OUTAGE_WAIT_US: Final = MINUTE
+"""Time for which a job's last attempt waits after an outage, so that a small retry budget outlasts a deploy."""
 
 # Raw values, because operations on flags are slow and an outage calls these rules for every delivery.
 _TOLD_TO_WAIT: Final = Flag.TOLD_TO_WAIT.value
@@ -92,6 +95,13 @@ def decide(
         decision = _decide_deferral(delivery, outcome, min_delay_us)
     else:
         decision = _decide_counted_attempt(delivery, outcome, policy, u)
+    if (
+        outcome.is_outage
+        and decision.disposition is Disposition.WAITING
+        and decision.attempt + 1 == delivery.max_attempts
+    ):
+        wait_us = min(OUTAGE_WAIT_US, policy.cap, (delivery.deadline_at - now) // 2)
+        decision = replace(decision, delay_us=max(decision.delay_us, wait_us))
     if delivery.cancel_requested:
         return replace(decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=HoldReason.NONE)
     if decision.disposition is Disposition.WAITING and now + decision.delay_us >= delivery.deadline_at:

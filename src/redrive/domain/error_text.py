@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from redrive.domain.handlers import QUEUE_PREFIX, SWEEPS, WEBHOOK, executor_of
+from redrive.domain.handlers import QUEUE_PREFIX, SWEEPS, WEBHOOK, is_http_job
 from redrive.domain.outcome import Category
 
 
@@ -15,10 +15,12 @@ def missing_message_hint(
     Returns None for redrive's own handlers, which have no such setting.
     """
     is_permanent = category == Category.REJECTED and not handler.startswith(QUEUE_PREFIX)
-    if not (error or is_permanent) or message or executor_of(handler) in (WEBHOOK, *SWEEPS):
+    if not (error or is_permanent) or message or handler in (WEBHOOK, *SWEEPS):
         return None
     if handler.startswith(QUEUE_PREFIX):
         remedy = "set store_error_message = true on the queue, or pass store_error_message=True to Celery's capture()"
+    elif is_http_job(handler):
+        remedy = "set store_error_message = true in redrive.toml, and restart the workers"
     else:
         remedy = "set store_error_message = true in redrive.toml or on the handler, and restart the workers"
     return f"no exception message was stored; to store future messages, redacted and visible to viewers, {remedy}"

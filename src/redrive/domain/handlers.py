@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from redrive.domain.outcome import Category
+
 WEBHOOK: Final = "webhook"
 """The handler that sends events."""
 HTTP_JOB_PREFIX: Final = "http/"
@@ -35,6 +37,11 @@ def is_http_job(handler: str) -> bool:
 def work_type_of(handler: str) -> str:
     """Return the event type of an HTTP job's handler, or else the handler."""
     return handler.removeprefix(HTTP_JOB_PREFIX)
+
+
+def is_reported_error(handler: str, category: str | None) -> bool:
+    """Return whether an HTTP job's service reported a failure itself, so that it may have an error and a location."""
+    return is_http_job(handler) and category in (Category.HANDLER_ERROR, Category.REJECTED)
 
 
 def executor_of(handler: str) -> str:

@@ -91,11 +91,11 @@ class Category(enum.StrEnum):
     REJECTED = "rejected"
     """The handler, or the service that it calls, rejected the job permanently."""
     HANDLER_ERROR = "handler_error"
-    """The handler raised an exception or signalled ``Unknown``."""
+    """The handler raised an exception or signalled ``Unknown``, or a job's service reported an error."""
     HANDLER_TIMEOUT = "handler_timeout"
     """The handler exceeded its timeout, or an operator interrupted it."""
     RETRY_REQUESTED = "retry_requested"
-    """The handler signalled ``Retry`` or ``Snooze``."""
+    """The handler signalled ``Retry`` or ``Snooze``, or a job's service asked for a delay."""
     CONFIRM_FAILED = "confirm_failed"
     """The confirm function returned None, raised an exception or timed out."""
     UNDECODABLE = "undecodable"
@@ -200,6 +200,8 @@ class Outcome:
     """The return value to store with a success."""
     stack: str | None = None
     """The exception's frames, encoded by :func:`redrive.domain.stack.encode_stack`."""
+    is_outage: bool = False
+    """Whether a service that reports its jobs' outcomes was unavailable, as during a deploy."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

@@ -112,10 +112,10 @@ def live_location(text: str | None) -> str | None:
 def _to_json(traces: Sequence[ExceptionTrace], frame_limit: int) -> str:
     rows = [
         (
-            _clean_name(trace.error),
+            clean_name(trace.error),
             trace.relation,
             [
-                (_clean_name(frame.file), frame.line, _clean_name(frame.function), frame.in_app, frame.omitted_before)
+                (clean_name(frame.file), frame.line, clean_name(frame.function), frame.in_app, frame.omitted_before)
                 for frame in _shorten(trace.frames, frame_limit)
             ],
         )
@@ -134,6 +134,7 @@ def _shorten(frames: Sequence[StackFrame], limit: int) -> Sequence[StackFrame]:
     return [*frames[:gap_start], replace(frames[gap_end], omitted_before=omitted), *frames[gap_end + 1 :]]
 
 
-def _clean_name(name: str) -> str:
+def clean_name(name: str) -> str:
+    """Return the end of a name, with ``?`` for each unprintable character."""
     name = name[-MAX_NAME:]
     return name if name.isprintable() else "".join(char if char.isprintable() else "?" for char in name)

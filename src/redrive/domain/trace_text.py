@@ -6,7 +6,10 @@ The text comes from other systems, so it may be cut short or malformed. A parser
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from redrive.domain.stack import ExceptionRelation, ExceptionTrace, Stack, StackFrame
@@ -26,6 +29,7 @@ _PYTHON_MEMBER: Final = re.compile(r" +\+-(?:\+-)?-+ \d+ -+")
 _PYTHON_GROUP_MARGIN: Final = re.compile(r"^ +[|+] ?")
 _PYTHON_LIBRARY: Final = re.compile(r"^<|/(?:site|dist)-packages/|/[Ll]ib/python[\d.]+t?/")
 _JAVASCRIPT_POSITION: Final = re.compile(r"(.+):(\d{1,9}):\d+")
+_URL_ESCAPES: Final = re.compile(r"(?:%[0-9A-Fa-f]{2})+")
 _JAVA_FRAME: Final = re.compile(r"\s+at (?:[^\s(]*/)?([\w$.]+)\.([\w$<>-]+)\(([^:)]*)(?::(\d{1,9}))?\)")
 _JAVA_LIBRARIES: Final = (
     *("java.", "javax.", "jakarta.", "jdk.", "sun.", "com.sun.", "kotlin.", "kotlinx.", "scala.", "reactor.", "feign."),
@@ -116,7 +120,7 @@ def parse_javascript(text: str) -> ParsedTrace:
         call = line.removeprefix("    at ").removeprefix("async ")
         function, _, place = call[:-1].partition(" (") if call.endswith(")") else ("<anonymous>", "", call)
         if position := _JAVASCRIPT_POSITION.fullmatch(place):
-            path = position[1].removeprefix("file://")
+            path = _url_path(position[1]) if position[1].startswith("file://") else position[1]
             in_app = "node_modules" not in path and not path.startswith(("node:", "internal/", "eval "))
             frames.append(StackFrame(short_path(path), int(position[2]), function.partition(" [as ")[0], in_app))
     trace = ExceptionTrace(exception[1] if exception else "Error", tuple(reversed(frames)))
@@ -160,6 +164,38 @@ def parse_dotnet(text: str, error: str) -> ParsedTrace:
         else:
             inner_errors += (inner[1] for part in line.split("---> ")[1:] if (inner := _EXCEPTION.match(part)))
     return ParsedTrace(_cause_chain(list(zip([error, *inner_errors], reversed(frame_lists), strict=False))))
+
+
+def parse_reported(text: str, error: str, message: str) -> Stack:
+    """Parse the stack of an exception whose class is ``error``, in any known format. Return () if it has no frames.
+
+    A stack repeats its ``message``, whose lines may look like frames and must not be stored as such.
+    """
+    message_lines, lines = Counter(_split_lines(message)[1:]), []
+    for line in _split_lines(text):
+        message_lines[line] -= 1
+        if message_lines[line] < 0:
+            lines.append(line)
+    if lines and _PYTHON_HEADER in lines[0] and not _EXCEPTION.match(lines[0]):
+        stacks = [parse_python("\n".join(lines)).stack]
+    elif frames := _javascript_frames(lines):
+        stacks = [parse_javascript("\n".join([error, *frames])).stack]
+    else:
+        stacks = [parse_java("\n".join(lines)).stack, parse_dotnet("\n".join(lines), error).stack]
+    stack = next((stack for stack in stacks if any(trace.frames for trace in stack)), ())
+    return (replace(stack[0], error=error), *stack[1:]) if stack else ()
+
+
+def _javascript_frames(lines: Sequence[str]) -> list[str]:
+    """Return the last run of V8 frames. Earlier ones belong to a message that was shortened or replaced."""
+    runs = [list(run) for is_frame, run in groupby(lines, lambda line: line.startswith("    at ")) if is_frame]
+    return runs[-1] if runs else []
+
+
+def _url_path(url: str) -> str:
+    """Return the decoded path of a ``file://`` URL."""
+    path = url.removeprefix("file://").partition("?")[0]
+    return _URL_ESCAPES.sub(lambda match: bytes.fromhex(match[0].replace("%", "")).decode(errors="replace"), path)
 
 
 def _cause_chain(exceptions: Sequence[tuple[str, Sequence[StackFrame]]]) -> Stack:

@@ -13,6 +13,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.runtime import open_files
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.periodic import create_auto_disabler
+from redrive.runtime.task_defaults import stores_error_messages
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
@@ -98,4 +99,12 @@ def _webhook_handler(app: Application, destination_cache: DestinationCache, send
 
     # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
     clock = app.ledger.estimate if is_postgres(app.url) else wall_us
-    return WebhookHandler(destination_cache, sender, app.confirms, on_gone, on_trial_result, clock)
+    return WebhookHandler(
+        destination_cache,
+        sender,
+        app.confirms,
+        on_gone,
+        on_trial_result,
+        clock,
+        store_error_message=stores_error_messages(app),
+    )

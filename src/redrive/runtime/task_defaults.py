@@ -103,6 +103,11 @@ def store_error_messages_by_default(app: Any) -> None:
         app._handlers[name]._store_error_message = True
 
 
+def stores_error_messages(app: Any) -> bool:
+    """Return whether error messages are stored for jobs without an option of their own, such as HTTP jobs."""
+    return bool(app._task_defaults.get("store_error_message"))
+
+
 def register_built_in(app: Any, name: str, policy: Policy, function: Callable[..., Any]) -> None:
     """Register one of redrive's own handlers, to which the application's defaults do not apply."""
     app.handler(name, policy=policy, **_BUILT_IN)(function)

@@ -31,7 +31,8 @@ from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.job_envelope import wrap_job
-from redrive.webhooks.observation import Fault, Response, TransportFailure
+from redrive.webhooks.job_outcomes import classify_job
+from redrive.webhooks.observation import Fault, Observation, Response, TransportFailure
 from redrive.webhooks.outcomes import excerpt
 from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
 from redrive.webhooks.secrets import SecretUnavailable
@@ -103,6 +104,7 @@ class WebhookHandler:
     ``clock`` returns Unix time in microseconds, for signing and for Retry-After dates. Workers use the database
     server's clock if there is one, so that a skewed host clock does not make receivers reject signatures.
     ``envelope_version`` selects the deliveries that the worker claims; rehearsals use their own.
+    ``store_error_message`` keeps the messages of the errors that services report.
     """
 
     name = WEBHOOK
@@ -116,6 +118,8 @@ class WebhookHandler:
         on_tried: Callable[[str, int, bool], Awaitable[None]] | None = None,
         clock: Callable[[], int] = wall_us,
         envelope_version: int = CURRENT_VERSION,
+        *,
+        store_error_message: bool = False,
     ) -> None:
         """Store the sender and the application's callbacks.
 
@@ -123,6 +127,7 @@ class WebhookHandler:
         returned 410 Gone. ``on_tried(destination, row key, delivered)`` records a trial delivery to a disabled one.
         """
         self._clock = clock
+        self._store_error_message = store_error_message
         self._catalog = catalog
         self._sender = sender
         self._scheme_signer = SchemeSigner(catalog.signing.schemes)
@@ -229,11 +234,12 @@ class WebhookHandler:
         except (_LeaseGone, Withdrawn):
             return None
         hit("send.after")
-        outcome = destination.table.classify(observation, self._clock(), 0)
+        outcome = self._classify(lease, destination, observation, credentials)
         if (
             destination.settings.excerpt
             and isinstance(observation, Response)
             and outcome.kind is not OutcomeKind.DELIVERED
+            and outcome.status is not None  # a reported outcome has none, and its body includes the error's message
         ):
             body = mask_echoes(observation.body, [*destination.stored_values(), *credentials])
             outcome = replace(outcome, excerpt=excerpt(body, destination.settings.excerpt))
@@ -262,6 +268,24 @@ class WebhookHandler:
                 # Recording the response matters more. The next 410 will disable the destination.
                 _log.exception("destination %s returned 410 Gone and could not be disabled", lease.destination)
         return outcome
+
+    def _classify(
+        self, lease: Lease, destination: CompiledDestination, observation: Observation, credentials: Sequence[bytes]
+    ) -> Outcome:
+        """Return the outcome of an exchange, and log an error that a job's service reports."""
+        if not destination.settings.reports_outcomes:
+            return destination.table.classify(observation, self._clock(), 0)
+        credentials = [*destination.stored_values(), *credentials]
+        outcome = classify_job(destination.table, observation, self._clock(), credentials)
+        if outcome.error is None:
+            return outcome
+        cause = outcome.error + (f" at {outcome.location}" if outcome.location else "")
+        details = to_text("dlv", lease.delivery_id), lease.handler, cause
+        if self._store_error_message and outcome.message:
+            _log.warning("%s: handler %s raised %s: %s", *details, _ReportedError(outcome.message))
+            return outcome
+        _log.warning("%s: handler %s raised %s", *details)
+        return replace(outcome, message=None)
 
     async def scheme_headers(self, lease: Lease, destination: CompiledDestination, body: bytes) -> SchemeHeaders:
         """Return the headers of the schemes other than Standard Webhooks. Raises :class:`SecretUnavailable`."""
@@ -342,6 +366,10 @@ class WebhookHandler:
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:
     """Do nothing. This is the default callback for the result of a trial delivery to a disabled destination."""
+
+
+class _ReportedError(Exception):
+    """A service's error message as a log argument. JSON logs omit it, as they do any exception's message."""
 
 
 class _LeaseGone(Exception):

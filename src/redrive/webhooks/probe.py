@@ -26,6 +26,7 @@ from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
+from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Observation, Response, TransportFailure
 from redrive.webhooks.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
@@ -161,7 +162,12 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
         credentials = [*compiled.stored_values(), *added.credentials]
         headers = tuple((name, mask_echoes(value, credentials)) for name, value in observation.headers)
         observation = replace(observation, headers=headers, body=mask_echoes(observation.body, credentials))
-    return ProbeResult(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
+    now_us = time.time_ns() // 1000
+    outcome = compiled.table.classify(observation, now_us)
+    if compiled.settings.reports_outcomes:
+        reported = classify_job(compiled.table, observation, now_us)
+        outcome = replace(outcome, kind=reported.kind, category=reported.category)
+    return ProbeResult(observation, outcome, duration_us)
 
 
 def new_lease(destination: Destination) -> Lease:

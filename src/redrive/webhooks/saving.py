@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from redrive.domain.identity import to_text
-from redrive.errors import Conflict
+from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.tables import destinations, failure_streaks
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
@@ -34,6 +34,7 @@ def insert_destination(
     row = DestinationRow(
         destination_id, tenant, name, settings.scope, settings.url, 1, settings.to_json(), None, None, now, now
     )
+    _check_reports_outcomes(row, settings)
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
         raise Conflict(
             f"there is already an internal destination {name!r}"
@@ -58,6 +59,7 @@ def update_destination(
     reason: str | None,
 ) -> DestinationRow:
     """Replace the settings of a locked destination. ``previous`` is None if this version cannot read them."""
+    _check_reports_outcomes(row, settings)
     before, after = (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
     updated_row = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
     destinations.update(tx, updated_row, settings.event_types, settings.policy)
@@ -66,3 +68,12 @@ def update_destination(
         failure_streaks.restart(tx, row.destination_id)
     append_audit(tx, now, actor, "destination.change", row.destination_id, reason, before, after)
     return updated_row
+
+
+def _check_reports_outcomes(row: DestinationRow, settings: DestinationSettings) -> None:
+    if settings.reports_outcomes and not row.is_internal:
+        raise InvalidInput(
+            "reports_outcomes applies only to an internal destination",
+            param="reports_outcomes",
+            hint="omit it, or add your own service as an internal destination",
+        )

@@ -12,7 +12,7 @@ from redrive.domain.blame import SLOW_FAILURE_US
 from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import blocks_destination
-from redrive.domain.handlers import WEBHOOK, is_http_job, is_tenant_job
+from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error, is_tenant_job
 from redrive.domain.histogram import build_histogram
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
@@ -98,10 +98,11 @@ class AttemptCounters:
         """Return health statistics for each destination that had relevant outcomes."""
         health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
         for (handler, destination, *_, event_type), (outcome, times) in self._groups.items():
-            is_healthy = _health_of(handler, outcome)
+            is_healthy = is_reported_error(handler, outcome.category) or _health_of(handler, outcome)
+            is_delay = outcome.category is Category.RETRY_REQUESTED and is_http_job(handler)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
             affects_streak = handler == WEBHOOK and (is_healthy is not None or outcome.category in _STREAK_FAILURES)
-            if not destination or (is_healthy is None and not throttled and not affects_streak):
+            if not destination or (is_healthy is None and not (throttled or affects_streak or is_delay)):
                 continue
             health = health_by_destination[destination]
             last_started_at = max(map(itemgetter(1), times))
@@ -113,6 +114,8 @@ class AttemptCounters:
                 health.failed += len(times)
                 health.failed_types.add(event_type or handler)
                 health.failed_started_at = max(health.failed_started_at, last_started_at)
+            elif is_delay:  # not counted, but a probe without a result would keep all other jobs waiting
+                health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
             if outcome.category is Category.CREDENTIAL_REFUSED:
                 health.refused += len(times)
             if throttled:

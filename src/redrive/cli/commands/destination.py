@@ -249,6 +249,7 @@ def show(session: CliSession, name: Name) -> int | None:
     ]
     extra = {
         "channels": ", ".join(settings.channels),
+        "job outcomes": "read from the response body" if settings.reports_outcomes else None,
         "CA file": settings.ca_file,
         "client cert": settings.client_cert_file,
         "proxy": settings.proxy,

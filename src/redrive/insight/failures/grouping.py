@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.handlers import WEBHOOK, is_http_job
+from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.failures.records import FailureKind, FailureState, FailureTrend
@@ -141,7 +141,7 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
 def _key_of(count: FailureCount) -> GroupKey:
     if count.handler == WEBHOOK:
         return GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
-    if is_http_job(count.handler):
+    if is_http_job(count.handler) and not is_reported_error(count.handler, count.category):
         return GroupKey(FailureKind.HANDLER, count.handler, count.category, count.status)
     return GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location, count.task)
 

@@ -8,7 +8,7 @@ from functools import cache, partial
 from itertools import chain, islice
 from typing import Final, NamedTuple, Protocol, TypeVar
 
-from redrive.domain.handlers import WEBHOOK, is_http_job
+from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.domain.pools import is_django_queue
@@ -386,7 +386,7 @@ def _filters(group: Group) -> dict[str, str | int]:
     status_filter = {} if status is None else {"status": status}
     if kind is FailureKind.DESTINATION:
         return {"handler": WEBHOOK, "destination": subject, "category": category, **status_filter}
-    if kind is FailureKind.HANDLER and is_http_job(subject):
+    if kind is FailureKind.HANDLER and is_http_job(subject) and not is_reported_error(subject, category):
         return {"handler": subject, "category": category, **status_filter}
     if kind is FailureKind.TENANT:
         return {"tenant": subject, "category": category, "error": error or ABSENT}

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from redrive.domain.handlers import ALERT, WEBHOOK, executor_of
+from redrive.domain.handlers import ALERT, WEBHOOK, executor_of, is_reported_error
 from redrive.domain.identity import to_text
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup
@@ -58,7 +58,7 @@ class DeadGroup(NamedTuple):
             "category": self.category,
             "status": self.status,
         }
-        if executor_of(self.handler) != WEBHOOK:
+        if executor_of(self.handler) != WEBHOOK or is_reported_error(self.handler, self.category):
             filters |= {"error": self.error or ABSENT, "location": self.location or ABSENT}
         return {name: value for name, value in filters.items() if value is not None}
 

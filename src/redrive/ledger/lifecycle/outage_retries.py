@@ -5,6 +5,7 @@ A job skips its backoff only once, and never before its last attempt, so an unst
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from typing import Final
 
@@ -13,6 +14,7 @@ from redrive.domain.identity import compute_route_id, compute_share_id
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx, int_array
 
 _REASON: Final = "its service is available again"
@@ -25,8 +27,10 @@ def advance_retries(tx: Tx, now: int, destination: str, down_since: int) -> None
     shares: defaultdict[str, set[int]] = defaultdict(set)
     for tenant, handler in tx.rows(sql("failing_work_since"), (destination, down_since, _MAX_JOBS)):
         shares[handler].add(compute_share_id(tenant))
+    row = destinations.find(tx, destination)
+    reports_outcomes = row is not None and json.loads(row.settings).get("reports_outcomes", False)
     room = _MAX_JOBS
     for handler in shares:
         queues = compute_route_id(handler, CURRENT_VERSION), int_array(tx, shares[handler])
-        rows = tx.rows(sql("outage_lock_retries"), (*queues, destination, _REASON, room, now))
+        rows = tx.rows(sql("outage_lock_retries"), (*queues, destination, _REASON, room, now, int(reports_outcomes)))
         room -= reschedule(tx, now, {seq: now for (seq,) in rows}, actor=SYSTEM_ACTOR, reason=_REASON)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -16,7 +17,7 @@ from redrive.domain.breaker import (
 )
 from redrive.domain.breaker_evidence import EXCUSE_US, BreakerEvidence
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
-from redrive.domain.handlers import is_http_job, work_type_of
+from redrive.domain.handlers import is_http_job, is_reported_error, work_type_of
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, JobAttempts, WorkerReport, tally_by_tenant
 from redrive.ledger.lifecycle import slowing
@@ -119,6 +120,7 @@ def _add_results(
         return _add_to_window(tx, now, tally, window_start)
     jobs = tally_by_tenant(groups)
     failures, is_overloaded, _ = slowing.apply_results(tx, now, tally.destination, jobs, rules)
+    failures &= _unreported_failures(groups)
     tally = tally._replace(failed=failures.total(), failed_types=sorted(map(work_type_of, failures)))
     results = _add_to_window(tx, now, tally, window_start)
     if results.evidence.blames_one_type or results.evidence.is_excused(now):
@@ -127,6 +129,15 @@ def _add_results(
         tx.post(sql("breaker_overloaded_set"), (tally.destination, now + rules.window_us))
         return results
     return results._replace(tally=tally._replace(throttled=0))
+
+
+def _unreported_failures(groups: Sequence[JobAttempts]) -> Counter[str]:
+    """Count failures by handler, without the errors that a service reported, which show that it is up."""
+    failures = Counter[str]()
+    for handler, outcome, is_healthy, attempts in groups:
+        if not (is_healthy or is_reported_error(handler, outcome.category)):
+            failures[handler] += len(attempts)
+    return failures
 
 
 def _gate(destination: str) -> Gate:

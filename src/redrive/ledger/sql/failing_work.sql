@@ -125,14 +125,15 @@ SELECT tenant, handler FROM {schema}.failing_work WHERE destination = $1::text A
 
 -- name: outage_lock_retries
 -- Lock the jobs in backoff whose last attempt found their service unavailable. See lifecycle/outage_retries.py.
--- $1 route $2 shares $3 destination $4 reason $5 limit $6 now
+-- $1 route $2 shares $3 destination $4 reason $5 limit $6 now $7 1 if the service reports outcomes, which have no status
 SELECT s.seq FROM {schema}.delivery_state s
 WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigint
   AND s.share = ANY (ARRAY(SELECT j.value FROM unnest($2::text::bigint[]) AS j (value)))
   AND s.hold + 0 = 0 AND s.available_at + 0 > $6::bigint AND s.attempt BETWEEN 1 AND s.max_attempts - 2
   AND (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq) = $3::text
   AND (SELECT a.next_at = s.available_at AND a.retry_after IS NULL AND (a.status = 503 OR a.category IN
-              ('dns', 'connect', 'tls', 'proxy', 'timeout_unsent', 'connection_lost', 'http_gateway'))
+              ('dns', 'connect', 'tls', 'proxy', 'timeout_unsent', 'connection_lost', 'http_gateway')
+              OR ($7::bigint = 1 AND (a.status <> 429 OR a.category = 'bad_response')))
        FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence)
   AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq AND t.reason = $4::text) = 0
 LIMIT $5::bigint
