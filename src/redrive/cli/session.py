@@ -167,6 +167,7 @@ class CliSession:
                 task_defaults={"store_error_message": True} if settings.store_error_message else None,
             )
         _check_same_template(settings, app)
+        app._services = settings.services
         app.configure_webhooks(
             secret_keys=settings.secret_keys,
             signature_formats=settings.signature_formats,

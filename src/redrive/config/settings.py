@@ -37,6 +37,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
 from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.services import DEFAULT_TIMEOUT_S
 from redrive.domain.spelling import closest_name, did_you_mean
 from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.values import check_label
@@ -45,7 +46,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.process.unix import IS_UNIX
 from redrive.queues.url import DATABASE
 from redrive.webhooks.guard import AddressPolicy
-from redrive.worker.settings import WorkerSettings
+from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from redrive.config.alert_target import AlertTarget
     from redrive.domain.schedule import Schedule
     from redrive.webhooks.endpoint_template import EndpointTemplate
+    from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import SignatureFormat
 
 FILE: Final = "redrive.toml"
@@ -119,6 +121,12 @@ def _parse_queues(table: Mapping[str, Any]) -> Mapping[str, QueueSettings]:
     from redrive.bridge.settings import parse_queues
 
     return parse_queues(table)
+
+
+def _parse_services(table: Mapping[str, Any]) -> Mapping[str, ServiceDeclaration]:
+    from redrive.webhooks.service_options import parse_services
+
+    return parse_services(table)
 
 
 def _parse_formats(table: Mapping[str, Any]) -> Mapping[str, SignatureFormat]:
@@ -366,6 +374,9 @@ class Settings:
         "Let customers' endpoints use plain HTTP.",
         default_text="false, or ``allow_http`` if endpoints have no address setting",
     )
+    services: Mapping[str, ServiceDeclaration] | None = setting(
+        None, types.table(_parse_services, "summary"), "Your own services, which run jobs as HTTP requests."
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -387,8 +398,12 @@ class Settings:
 
     def worker(self, base: WorkerSettings | None = None) -> WorkerSettings:
         """Return the application's worker settings (``base``), overridden by explicitly set values."""
+        base = base or WorkerSettings()
+        longest_s = max((service.longest_timeout_s for service in (self.services or {}).values()), default=0)
+        if longest_s > DEFAULT_TIMEOUT_S and base.drain_s == WorkerSettings().drain_s:
+            base = replace(base, drain_s=min(longest_s, MAX_DRAIN_S))  # so that a deploy does not repeat long jobs
         return replace(
-            base or WorkerSettings(),
+            base,
             **{attribute: getattr(self, name) for name, attribute in _WORKER_ATTRIBUTES.items() if self.is_set(name)},
         )
 

@@ -11,11 +11,10 @@ from redrive.access.destination_gates import effective_gate
 from redrive.domain.actor import Role
 from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.identity import is_id
-from redrive.domain.internal import DEFAULT_CONCURRENCY, NO_OWNER
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state, gate_names, gates
+from redrive.ledger.limits import destination_state, gate_names, gates, service_limits
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
@@ -166,13 +165,12 @@ class Limits:
         check_label(actor, "actor")
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
-        """Return the configured limits, with the default concurrency of each internal destination that lacks one."""
+        """Return the configured limits, with the concurrency of internal destinations and job types as defaults."""
         limits = dict(self._resolve_names(tx))
-        for row in destinations.list_destinations(tx, NO_OWNER):
-            gate = Gate(GateKind.DESTINATION, row.destination_id)
+        for gate, concurrency in service_limits.read_concurrency(tx).items():
             limit = limits.get(gate, Limit())
-            if not row.removed and limit.concurrency is None:
-                limits[gate] = replace(limit, concurrency=DEFAULT_CONCURRENCY)
+            if limit.concurrency is None:
+                limits[gate] = replace(limit, concurrency=concurrency)
         return limits
 
     def _resolve_names(self, tx: Tx) -> dict[Gate, Limit]:

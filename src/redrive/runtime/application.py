@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.handler import Confirm
+    from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signing_config import SigningConfig
     from redrive.worker.jobs import JobHandler
     from redrive.worker.settings import WorkerSettings
@@ -81,6 +82,8 @@ class Application(Protocol):
     def has_explicit_retention(self) -> bool: ...
     @property
     def endpoint_template(self) -> EndpointTemplate | None: ...
+    @property
+    def _services(self) -> Mapping[str, ServiceDeclaration] | None: ...
     @property
     def signing(self) -> SigningConfig: ...
     @property

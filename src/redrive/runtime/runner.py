@@ -47,6 +47,7 @@ from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.webhooks.endpoint_addresses import EndpointAddresses
+from redrive.webhooks.services import DeclaredServices
 from redrive.worker import scopes
 from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
@@ -350,6 +351,9 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     """Finish interrupted enabling or disabling of destinations, and store the configured settings."""
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
+    if app._services is not None:
+        services = DeclaredServices(app.ledger, app._services, app.address_policy)
+        await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
@@ -361,6 +365,14 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
 
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
         await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
+
+
+def _apply_services(services: DeclaredServices) -> None:
+    for name in services.apply():
+        _log.info("applied the configuration of service %s", name)
+    for finding in services.check():
+        if finding.state != "ok":
+            _log.warning("%s; %s", finding.value, finding.advice)
 
 
 def _warn_of_inherited_ranges(app: Application) -> None:

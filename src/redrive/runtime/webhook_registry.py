@@ -12,6 +12,7 @@ from redrive.runtime.registry import HandlerRegistry
 if TYPE_CHECKING:
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.secret_keys import SecretKeys
+    from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import Scheme, SignFunction
     from redrive.webhooks.signing_config import SigningConfig
 
@@ -28,6 +29,8 @@ class WebhookRegistry(HandlerRegistry):
     _unlisted_event_types: frozenset[str] = frozenset()
     endpoint_template: EndpointTemplate | None = None
     """The settings of customers' endpoints. With None, the template that the workers last started with applies."""
+    _services: Mapping[str, ServiceDeclaration] | None = None
+    """The configuration's ``[services]`` table. None leaves the stored services unchanged."""
 
     def configure_webhooks(
         self,

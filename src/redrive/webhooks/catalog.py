@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import NO_OWNER, delivery_handler
 from redrive.domain.policy import Policy
+from redrive.domain.services import type_policy
 from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
@@ -83,7 +84,7 @@ class FanOut:
             Subscriber(
                 destination_id=row.destination_id,
                 scope=row.scope,
-                policy=policy_of(row.settings),
+                policy=type_policy(row.service, event_type) or policy_of(row.settings),
                 enabled=bool(row.enabled),
                 handler=delivery_handler(row.tenant, event_type),
                 channels=row.channels,

@@ -18,7 +18,7 @@ from redrive.webhooks.headers import resolve_headers
 from redrive.webhooks.model import Destination
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
-from redrive.webhooks.sender.request import ExcludedHosts, Guard, HttpEndpoint, RequestTemplate
+from redrive.webhooks.sender.request import ExcludedHosts, Guard, HttpEndpoint, PreparedRequest, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import STANDARD
 from redrive.webhooks.signing import Signer
@@ -77,8 +77,8 @@ class CompiledDestination:
         self._excluded = excluded
         self._secrets = secrets
         self._clock = clock
-        self._address_policy = settings.address_policy(guard)
         target = parse_url(settings.url)
+        self._address_policy = guard.for_service(target) if destination.service else settings.address_policy(guard)
         self.forbidden = False
         try:
             self._address_policy.check_target(target)
@@ -120,6 +120,14 @@ class CompiledDestination:
             self._prepared = (self._build_template(signed=signer is not None), signer)
             self._prepared_until = now + CACHE_TTL_S if self._secrets_can_change else inf
         return self._prepared
+
+    def apply_type_rule(self, request: PreparedRequest, event_type: str | None) -> PreparedRequest:
+        """Give a request the settings that its service declares for the job type, and return it."""
+        service = self.destination.service
+        if service is not None and (rule := service.rule_for(event_type)) is not None:
+            request.timeouts = request.timeouts.for_job(rule.timeout_s)
+            request.fresh |= rule.policy.on_unknown is OnUnknown.HOLD
+        return request
 
     def subscribes_to(self, event_type: str) -> bool:
         """Return whether the destination's current filters match an event type."""

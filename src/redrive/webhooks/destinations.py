@@ -26,9 +26,11 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.internal_settings import (
     ReleasedEventType,
     internal_settings,
+    refuse_if_declared,
     refuse_unrouted_jobs,
     release_type,
     require_admin,
+    service_after_edit,
     set_default_limit,
     take_over_types,
 )
@@ -262,14 +264,18 @@ class Destinations:
                 settings = internal_settings(settings)
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
                 permit_settings(actor, load(tx, row).settings, settings)
-            settings.target(self._guard)
             previous = _readable_settings(tx, row)
+            service = service_after_edit(row.name, row.service, previous, settings)
+            if service is None:
+                settings.target(self._guard)
             job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
             if row.is_internal:
                 take_over_types(tx, [text for text in settings.event_types if text not in job_filters], reason)
             # After the privilege check, because it reads the secrets.
             refuse_malformed_secrets(settings, previous, self._signing.schemes)
-            updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)
+            updated_row = update_destination(
+                tx, now, row, previous, settings, actor=actor, reason=reason, service=service
+            )
             if reason is None and (dropped := [text for text in job_filters if text not in settings.event_types]):
                 refuse_unrouted_jobs(tx, dropped)
             return load(tx, updated_row)
@@ -351,6 +357,7 @@ class Destinations:
             if row.is_internal:
                 require_admin(actor)
             if not row.removed:
+                refuse_if_declared(row.name, row.service)
                 job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
                 removal.mark_removed(tx, now, row, actor, reason)
                 if job_filters:

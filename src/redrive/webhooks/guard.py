@@ -117,6 +117,11 @@ _IPV6 = _Ranges(
     128,
     NOT_UNICAST,
 )
+_SERVICE_NETWORKS = tuple(
+    ipaddress.ip_network(text)
+    for text, code in (*DENIED_IPV4, *DENIED_IPV6)
+    if code in ("private", "shared", "loopback")
+)
 _NAT64_HIGH = int(ipaddress.IPv6Network(NAT64).network_address) >> 32
 
 
@@ -176,6 +181,10 @@ class AddressPolicy:
                     hint="for example 127.0.0.0/8",
                 ) from None
         return cls(tuple(networks), frozenset(allowed_ports), allow_http)
+
+    def for_service(self, target: ParsedUrl) -> AddressPolicy:
+        """Return the policy for a declared service's own URL, which may be private. Link-local ranges stay blocked."""
+        return AddressPolicy((*self.allowed_private, *_SERVICE_NETWORKS), frozenset({target.port}), allow_http=True)
 
     def judge(self, address: object) -> str | None:
         """Return None if the address is allowed, or a reason code if it is blocked. Never raises.

@@ -337,7 +337,8 @@ class WebhookHandler:
             values.append(b"" if call is None else call.header)
         if (version := event_version_of(lease.options)) is not None:
             extra_headers = (*extra_headers, (b"redrive-event-version", b"%d" % version))
-        return template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
+        request = template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
+        return destination.apply_type_rule(request, lease.event_type)
 
     async def _confirm(
         self, lease: Lease, destination: CompiledDestination, body: bytes, guard: LeaseGuard

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
+from redrive.domain.services import ServiceRules
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.limits import gates
 from redrive.ledger.records import Record
@@ -38,6 +39,31 @@ def internal_settings(settings: DestinationSettings) -> DestinationSettings:
         if getattr(settings, name):
             raise InvalidInput(f"{name} does not apply to an internal destination", param=name, hint="omit it")
     return replace(settings, certificate="retryable") if settings.certificate is DEFAULT_CERTIFICATE else settings
+
+
+def refuse_if_declared(name: str, service: ServiceRules | None) -> None:
+    """Refuse a manual change to a destination that the configuration declares."""
+    if service is not None and service.is_declared:
+        raise Conflict(
+            f"destination {name} is declared in redrive.toml",
+            param="name",
+            hint=f"edit [services.{name}], or delete it and keep a [services] table, then run: redrive init",
+        )
+
+
+def service_after_edit(
+    name: str, service: ServiceRules | None, old: DestinationSettings | None, new: DestinationSettings
+) -> ServiceRules | None:
+    """Return the rules that survive a manual edit. A new URL loses them, and with them the address exemption.
+
+    While a service is declared, an edit may only end subscriptions that it no longer declares.
+    """
+    if service is None:
+        return None
+    keeps_others = old is not None and replace(new, event_types=old.event_types) == old
+    if old is None or not keeps_others or not set(service.job_types) <= set(new.event_types) <= set(old.event_types):
+        refuse_if_declared(name, service)
+    return service if old is not None and new.url == old.url else None
 
 
 def take_over_types(tx: Tx, new_filters: Sequence[str], reason: str | None) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.services import ServiceRules
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
@@ -49,6 +50,8 @@ class Destination:
     """Sequence number of the delivery that is probing the destination while it is disabled."""
     is_endpoint: bool = False
     """Whether a customer manages the destination, through ``app.endpoints``."""
+    service: ServiceRules | None = None
+    """The settings per job type, if ``redrive.toml`` has declared the destination. The API client omits them."""
 
     @property
     def removed(self) -> bool:
@@ -116,6 +119,7 @@ class DestinationRecord(NamedTuple):
             self.receiver_duplicates,
             row.probe_seq,
             self.is_endpoint,
+            row.service,
         )
 
 

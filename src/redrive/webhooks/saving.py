@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 
 from redrive.domain.identity import to_text
+from redrive.domain.services import ServiceRules, with_service
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.tables import destinations, failure_streaks
 from redrive.ledger.tables.audit import append_audit
@@ -29,11 +30,11 @@ def insert_destination(
     name: str,
     actor: str,
     reason: str | None,
+    service: ServiceRules | None = None,
 ) -> DestinationRow:
     """Store a new destination. Raises :class:`Conflict` if the tenant already uses the name."""
-    row = DestinationRow(
-        destination_id, tenant, name, settings.scope, settings.url, 1, settings.to_json(), None, None, now, now
-    )
+    stored = with_service(settings.to_json(), service)
+    row = DestinationRow(destination_id, tenant, name, settings.scope, settings.url, 1, stored, None, None, now, now)
     _check_reports_outcomes(row, settings)
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
         raise Conflict(
@@ -44,7 +45,8 @@ def insert_destination(
             hint="choose another name, or change the existing one",
         )
     destinations.set_credential(tx, destination_id, settings.credential_scope)
-    append_audit(tx, now, actor, "destination.add", destination_id, reason, None, describe_new_destination(settings))
+    after = with_service(describe_new_destination(settings), service)
+    append_audit(tx, now, actor, "destination.add", destination_id, reason, None, after)
     return row
 
 
@@ -57,11 +59,15 @@ def update_destination(
     *,
     actor: str,
     reason: str | None,
+    service: ServiceRules | None = None,
 ) -> DestinationRow:
     """Replace the settings of a locked destination. ``previous`` is None if this version cannot read them."""
     _check_reports_outcomes(row, settings)
     before, after = (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
-    updated_row = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
+    if service != row.service:
+        before, after = before and with_service(before, row.service), with_service(after, service)
+    stored = with_service(settings.to_json(), service)
+    updated_row = row._replace(scope=settings.scope, url=settings.url, settings=stored, updated_at=now)
     destinations.update(tx, updated_row, settings.event_types, settings.policy)
     destinations.set_credential(tx, row.destination_id, settings.credential_scope)
     if settings.url != row.url:

@@ -16,6 +16,7 @@ from typing import Any, Final, Self
 from redrive.domain.channels import read_channels
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
+from redrive.domain.services import SERVICE_KEY
 from redrive.domain.units import Microseconds, warn_of_unix_seconds
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
@@ -266,6 +267,7 @@ _shared_timeouts = lru_cache(maxsize=_MAX_SHARED, typed=True)(Timeouts)
 def _shared_arguments(text: str) -> Mapping[str, Any]:
     """Convert stored settings, except the secrets, to arguments of :class:`DestinationSettings`."""
     data: dict[str, Any] = json.loads(text)
+    data.pop(SERVICE_KEY, None)
     unknown_names = sorted(data.keys() - _FIELD_NAMES)
     if unknown_names:
         raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown_names}")

@@ -114,7 +114,7 @@ class PoolPriority:
             return False
         now = self._ledger.estimate()
         waiting = await to_daemon_thread(self._ledger.read_sync, lambda tx: pools.waiting_routes(tx, now))
-        self._routes.learn(waiting)
+        await self._routes.prepare_and_learn(waiting)
         due: dict[str, dict[int, list[Route]]] = {}
         other_turns = 0
         for route in {entry.route for entry in waiting if entry.is_due}.intersection(routes):

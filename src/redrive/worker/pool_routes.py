@@ -7,9 +7,10 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from redrive.domain.handlers import executor_of, is_http_job
+from redrive.domain.handlers import WEBHOOK, executor_of, is_http_job
 from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, is_django_queue, level_of, route_name, serves
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.ledger.tables import pools
 from redrive.ledger.tables.pools import WaitingRoute
 from redrive.process.threads import to_daemon_thread
@@ -59,7 +60,7 @@ class PoolRoutes:
 
     async def discover(self, on_change: Callable[[], None] = lambda: None) -> bool:
         """Look for jobs on other routes, and return whether :attr:`routes` changed."""
-        if has_changed := self.learn(await to_daemon_thread(self.read_waiting)):
+        if has_changed := await self.prepare_and_learn(await to_daemon_thread(self.read_waiting)):
             on_change()
         return has_changed
 
@@ -68,6 +69,13 @@ class PoolRoutes:
         if not self.ledger.peek_sync(pools.has_undeclared_routes):
             return ()
         return self.ledger.read_sync(lambda tx: pools.waiting_routes(tx, 0))
+
+    async def prepare_and_learn(self, waiting: Sequence[WaitingRoute]) -> bool:
+        """Call :meth:`learn` once each new type of HTTP job has its concurrency limit, so that no claim exceeds it."""
+        routes = {(route.handler, route.envelope_version) for route in waiting if is_http_job(route.handler)}
+        if any((WEBHOOK, version) in self._handler_routes for _, version in routes.difference(self.routes)):
+            await to_daemon_thread(limit_new_types, self.ledger)
+        return self.learn(waiting)
 
     def learn(self, waiting: Iterable[WaitingRoute]) -> bool:
         """Add the ``waiting`` routes that this worker can run, and return whether any route changed."""

@@ -25,6 +25,7 @@ SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
 WEBHOOK_SLOTS: Final = 2000
 """Default slots for webhooks. A request that is waiting for its response costs only memory and a socket."""
+MAX_DRAIN_S: Final = 3600
 MIN_MEMORY_LIMIT: Final = 16 * 1024 * 1024
 """Smallest ``max_memory``. A smaller number was probably meant as kilobytes or megabytes."""
 
@@ -158,7 +159,7 @@ class WorkerSettings:
             raise ConfigError("worker reap interval must be 0.01 s to 10 min", param="reap")
         if not 0.01 <= self.poll_s <= 600:
             raise ConfigError("worker poll interval must be 0.01 s to 10 min", param="poll")
-        if not 0 <= self.drain_s <= 3600:
+        if not 0 <= self.drain_s <= MAX_DRAIN_S:
             raise ConfigError("worker drain time must be 0 s to 1 h", param="drain")
         if self.threads is not None and not 1 <= self.threads <= 10_000:
             raise ConfigError("worker threads must be 1 to 10000, or unset for one per slot", param="threads")

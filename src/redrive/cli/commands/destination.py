@@ -104,7 +104,8 @@ def change(
     settings = settings_from_options(current.settings, options, clear)
     if settings.signatures != current.settings.signatures:
         load_signing(session, settings)
-    check_address(session, settings)
+    if current.service is None:
+        check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = settings_from_options(settings, {"secrets": [ref]})

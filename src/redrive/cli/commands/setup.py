@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.cli.init_options import InitOptions
     from redrive.ledger.migrate import SchemaMigration
+    from redrive.webhooks.services import DeclaredServices
 
 ShowSql = Annotated[bool, typer.Option("--sql", help="Print the SQL that would run, and change nothing")]
 Finish = Annotated[
@@ -46,6 +47,13 @@ ForSubscriber = Annotated[
     bool,
     typer.Option("--for-subscriber", help="With --sql, print only the schema changes, for a logical replica"),
 ]
+ForceServices = Annotated[
+    bool,
+    typer.Option(
+        "--force-services",
+        help="Apply the declared services even if a later file has replaced them, or tenants have received their types",
+    ),
+]
 TestAlert = Annotated[
     bool, typer.Option("--test-alert", help="Only send a test notice to the alert receiver, and print its response")
 ]
@@ -62,7 +70,9 @@ def register(app: typer.Typer) -> None:
     command(app, "version")(version)
 
 
-def init(session: CliSession, allow_published: AllowPublished = False) -> int | None:
+def init(
+    session: CliSession, allow_published: AllowPublished = False, force_services: ForceServices = False
+) -> int | None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
@@ -70,7 +80,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
     period of 30 days, which is stored in the ledger and written to redrive.toml.
 
     Unless the project already has a ledger, --app and --ledger are recorded in redrive.toml, without the password.
-    With --profile, they are recorded in that profile, which may be new.
+    With --profile, they are recorded in that profile, which may be new. The file's declared services are applied.
 
     Example: redrive init --ledger postgresql://app@localhost/shop --environment production
     """
@@ -96,6 +106,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
         app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     has_recorded = options.record(created=created)
+    changed_services = _apply_services(session, force=force_services)
     if not session.out.is_table:
         session.out.document(
             {
@@ -117,7 +128,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
             f"ledger {location} already exists; applied {', '.join(migration.label for migration in migrations)}"
         )
     else:
-        outcome = "" if has_recorded else "; nothing was changed"
+        outcome = "" if has_recorded or changed_services else "; nothing was changed"
         session.out.line(f"ledger {location} already exists for environment {app.environment!r}{outcome}")
     if wrote_config:
         session.out.note(f"wrote {FILE}")
@@ -131,9 +142,31 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
-    if created:
+    if created and not changed_services:
         _suggest_first_steps(session)
     return 0
+
+
+def _declared_services(app: Redrive) -> DeclaredServices | None:
+    from redrive.webhooks.services import DeclaredServices
+
+    return None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
+
+
+def _apply_services(session: CliSession, *, force: bool) -> list[str]:
+    """Apply the ``[services]`` table, warn of any part that is not in effect, and return the changed names."""
+    services = _declared_services(session.app())
+    if services is None:
+        if force:
+            raise InvalidInput("--force-services requires a [services] table in redrive.toml", param="force_services")
+        return []
+    names = services.apply(force=force, actor=session.settings.actor)
+    for name in names:
+        session.out.note(f"applied the configuration of service {name}")
+    for finding in services.check():
+        if finding.state != "ok":
+            session.out.warn(f"{finding.value}; {finding.advice}")
+    return names
 
 
 def _suggest_first_steps(session: CliSession) -> None:
@@ -230,6 +263,8 @@ def _describe_init(session: CliSession, options: InitOptions, *, allow_published
     if opening.check_creation(app.url, app.environment, allow_published=allow_published):
         if options.should_record(created=False):
             describe_change(f"write {options.file}")
+        if app._services is not None:
+            describe_change("apply any changes to the declared services")
         _describe_migrations(app.url, app.environment, allow_published=allow_published)
     changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
     if _is_new_project(session):
@@ -293,6 +328,8 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
             app = session.app()
             findings += _check_endpoint_addresses(app)
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
+        if services := _declared_services(app):
+            findings += services.check()
     else:
         session.out.note("size, secrets and addresses were not checked; fix the failures and run redrive check again")
     has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
@@ -371,6 +408,8 @@ def config(session: CliSession) -> int | None:
     if settings.app is not None and session.api_client is None:
         worker = session.app().worker_settings
         settings = session.settings.with_worker(worker, f"app {settings.app}")
+    if worker.drain_s != settings.drain:
+        settings = settings.with_value("drain", worker.drain_s, "the longest timeout in services")
     items = [
         (name, opening.redact_url(value) if name == "ledger" else value, origin)
         for name, value, origin in settings.items()

@@ -15,9 +15,10 @@ from redrive.cli.output import Output, escape_controls
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import has_registered_destinations, work_type_of
 from redrive.domain.instants import read_past
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
+from redrive.domain.services import type_policy
 from redrive.domain.values import long_duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.tuning.advice import advise
@@ -164,10 +165,11 @@ def _analyse(
     session: CliSession, history: RetryHistory, target: float | None, touch_cost: int, survive_us: int
 ) -> TuningFinding:
     """Recommend a retry policy from one retry history, with instructions for applying it."""
-    destination = None
+    destination, current_policy, job_type = None, None, work_type_of(history.handler)
     if has_registered_destinations(history.handler):
         destination = session.app().destinations.get(next(iter(history.timelines)))
-    recovery = RecoveryEstimate(history, None if destination is None else destination.settings.policy)
+        current_policy = type_policy(destination.service, job_type) or destination.settings.policy
+    recovery = RecoveryEstimate(history, current_policy)
     advice = advise(recovery, target, touch_cost, survive_us)
     if advice.recommendation is None:
         return TuningFinding(destination, recovery, advice, None)
@@ -176,6 +178,8 @@ def _analyse(
         suggested_change = change.UNCHANGED
     elif destination is None:
         suggested_change = change.for_handler(history.handler, history.timelines, policy)
+    elif destination.service is not None and destination.service.is_declared:
+        suggested_change = change.for_job_type(destination.name, job_type, policy)
     else:
         # Scripts that run the command from the JSON output pass a URL with a password in LEDGER_URL.
         uses_variable = session.out.hints.password_note and not session.out.is_table

@@ -13,6 +13,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.internal import delivery_handler
 from redrive.domain.ordering import Ordering
 from redrive.domain.policy import Policy
+from redrive.domain.services import type_policy
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
@@ -33,6 +34,7 @@ def insert(
 ) -> int:
     """Create a delivery of a locked event, link it to the resend and to the original, and return its seq."""
     policy = Policy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))
+    policy = type_policy(destination.service, event.event_type) or policy
     draft = NewDelivery(
         delivery_id=secrets.token_bytes(16),
         handler=delivery_handler(destination.tenant, event.event_type),

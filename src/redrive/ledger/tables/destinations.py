@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from redrive._compat import lazy_names
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import Policy
+from redrive.domain.services import ServiceRules, read_service
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
@@ -52,6 +53,11 @@ class DestinationRow(NamedTuple):
     def is_internal(self) -> bool:
         """Whether the destination is one of the application's own services, which serves all tenants."""
         return self.tenant == NO_OWNER
+
+    @property
+    def service(self) -> ServiceRules | None:
+        """The rules of an internal destination that the configuration has declared."""
+        return read_service(self.settings) if self.is_internal else None
 
     @property
     def channels(self) -> tuple[str, ...]:

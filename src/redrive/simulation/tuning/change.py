@@ -57,7 +57,7 @@ def for_destination(destination: Destination, policy: Policy, connection: Sequen
         return SuggestedChange(
             "none",
             f"This budget cannot be applied to one job type, because all types of destination {destination.name} share "
-            "its retry policy. Change that policy only to a budget that suits every type. To compare them, run: "
+            "its retry policy. To give each type its own, declare the service in redrive.toml. To compare them, run: "
             f"redrive policy tune --destination {shlex.quote(destination.name)}",
         )
     argv = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
@@ -67,6 +67,14 @@ def for_destination(destination: Destination, policy: Policy, connection: Sequen
     return SuggestedChange(
         "shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(argv), *connection])
     )
+
+
+def for_job_type(service: str, job_type: str, policy: Policy) -> SuggestedChange:
+    """Build the table for one job type of a declared service."""
+    key = json.dumps(service) if "." in service else service
+    budget = [f"{name} = {json.dumps(settings(policy)[name])}" for name in _BUDGET_FIELDS]
+    instruction = f"To apply this budget to new {job_type} jobs, set these keys in redrive.toml, and restart a worker:"
+    return SuggestedChange("toml", instruction, "\n".join([f'[services.{key}.types."{job_type}"]', *budget]))
 
 
 def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> SuggestedChange:

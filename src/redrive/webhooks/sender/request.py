@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, Protocol
 
 from redrive.errors import InvalidInput
@@ -79,6 +79,10 @@ class Timeouts:
             value = getattr(self, name)
             if not 0 < value <= 86_400:  # also rejects NaN
                 raise InvalidInput(f"timeout {name!r} must be more than 0 and at most 86400 s", param=name)
+
+    def for_job(self, timeout_s: float) -> Timeouts:
+        """Return the timeouts of a job, which may use all of its time before it starts to respond."""
+        return replace(self, first_byte=timeout_s, total=timeout_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,7 +83,10 @@ BEGIN
              LATERAL (SELECT filter FROM {schema}.subscription WHERE destination_id = d.destination_id OFFSET 0) s
         WHERE d.tenant = ''
       ), subscriber AS MATERIALIZED (
-        SELECT a.audience, d.destination_id, d.scope, d.enabled, d.policy_version, d.max_attempts, d.max_age, x.handler,
+        SELECT a.audience, d.destination_id, d.scope, d.enabled, x.handler,
+               coalesce((t.rule ->> 'policy_version')::bigint, d.policy_version) AS policy_version,
+               coalesce((t.rule -> 'policy' ->> 'max_attempts')::int, d.max_attempts) AS max_attempts,
+               coalesce((t.rule -> 'policy' ->> 'max_age')::bigint, d.max_age) AS max_age,
                {schema}.route_of(x.handler, a.version) AS route,
                {schema}.flow_of(x.handler, a.version, d.destination_id, a.tenant) AS flow,
                {schema}.share_of(a.tenant) AS share
@@ -92,7 +95,12 @@ BEGIN
                       UNION ALL
                       SELECT * FROM {schema}.destination WHERE destination_id = a.target AND tenant || '' IN (a.tenant, '')
                       OFFSET 0) d,
-             LATERAL (SELECT CASE d.tenant WHEN '' THEN 'http/' || a.type ELSE 'webhook' END) x (handler)
+             LATERAL (SELECT CASE d.tenant WHEN '' THEN 'http/' || a.type ELSE 'webhook' END) x (handler),
+             LATERAL (SELECT CASE d.tenant WHEN '' THEN (   -- ServiceRules.rule_for in domain/services.py
+                        SELECT r.rule
+                        FROM jsonb_array_elements(d.settings::jsonb -> 'service' -> 'types') WITH ORDINALITY r (rule, o)
+                        WHERE {schema}.filter_matches(r.rule ->> 'pattern', a.type) ORDER BY r.o LIMIT 1) END
+                      OFFSET 0) t (rule)
         WHERE CASE
           WHEN d.tenant = '' AND a.target IS NOT NULL THEN strpos(d.name, '~') = 0
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')

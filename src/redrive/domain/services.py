@@ -1,0 +1,93 @@
+"""The part of a declared service that an ordinary internal destination lacks.
+
+It is stored in the destination's settings, under a key that only ``webhooks/services.py`` can add. On PostgreSQL,
+``functions/publish.sql`` reads the retry policies from there.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from functools import lru_cache
+from typing import Any, Final
+
+from redrive.domain.event_filter import filter_matches
+from redrive.domain.policy import Policy
+
+SERVICE_KEY: Final = "service"
+DEFAULT_TIMEOUT_S: Final = 30.0
+"""A job type with a longer timeout is a long type, which gets only a share of its service's concurrency by default."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobTypeRule:
+    """The settings of the job types that match a pattern, including the inherited ones."""
+
+    pattern: str
+    timeout_s: float
+    policy: Policy
+    concurrency: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceRules:
+    """A service's declared subscriptions, limits and settings per job type."""
+
+    job_types: tuple[str, ...]
+    timeout_s: float
+    concurrency: int
+    types: tuple[JobTypeRule, ...]
+    """The most specific pattern comes first."""
+    is_declared: bool = True
+    """False once the declaration has been removed. The rules still apply, but operators may change the destination."""
+
+    def rule_for(self, event_type: str | None) -> JobTypeRule | None:
+        """Return the most specific rule that matches a job type."""
+        return next((rule for rule in self.types if filter_matches(rule.pattern, event_type)), None)
+
+    def concurrency_of(self, event_type: str) -> int | None:
+        """Return a job type's concurrency limit. By default, long types divide half of the service's among them."""
+        rule = self.rule_for(event_type)
+        if rule is not None and rule.concurrency is not None:
+            return rule.concurrency
+        if (rule or self).timeout_s <= DEFAULT_TIMEOUT_S:
+            return None
+        # A pattern counts twice, because it stands for several types.
+        shares = sum(1 + ("*" in other.pattern) for other in self.types if other.timeout_s > DEFAULT_TIMEOUT_S)
+        return max(1, self.concurrency // 2 // (shares if rule else 1))
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the stored form."""
+        types = [{**asdict(rule), "policy_version": rule.policy.version} for rule in self.types]
+        return {**asdict(self), "types": types}
+
+
+def with_service(settings_json: str, service: ServiceRules | None) -> str:
+    """Add a service's rules to a destination's stored settings."""
+    if service is None:
+        return settings_json
+    settings = {**json.loads(settings_json), SERVICE_KEY: service.as_dict()}
+    return json.dumps(settings, sort_keys=True, separators=(",", ":"))
+
+
+@lru_cache(maxsize=64)
+def read_service(settings_json: str) -> ServiceRules | None:
+    """Return the rules in an internal destination's stored settings, if it has any."""
+    stored = json.loads(settings_json).get(SERVICE_KEY)
+    if stored is None:
+        return None
+    types = tuple(
+        JobTypeRule(
+            rule["pattern"], rule["timeout_s"], Policy.from_spec(json.dumps(rule["policy"])), rule["concurrency"]
+        )
+        for rule in stored["types"]
+    )
+    return ServiceRules(
+        tuple(stored["job_types"]), stored["timeout_s"], stored["concurrency"], types, stored["is_declared"]
+    )
+
+
+def type_policy(service: ServiceRules | None, event_type: str | None) -> Policy | None:
+    """Return a job type's own retry policy, or None if its destination's applies."""
+    rule = None if service is None else service.rule_for(event_type)
+    return None if rule is None else rule.policy

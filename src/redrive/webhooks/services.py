@@ -1,0 +1,206 @@
+"""Keeps internal destinations in step with the ``[services]`` table.
+
+The ledger remembers the digest of every table that it has applied, and applies each only once. A process that starts
+with an earlier table therefore cannot undo a later one. Applying a table never ends a destination or leaves a job type
+without one, because the previous version of the application may still publish it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import shlex
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from redrive.domain.event_filter import EventFilter, matches_any
+from redrive.domain.internal import NO_OWNER
+from redrive.domain.options import errors_at
+from redrive.domain.services import ServiceRules
+from redrive.errors import ConfigError, Conflict, InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
+from redrive.ledger.limits import service_limits
+from redrive.ledger.limits.gates import CONFIGURATION
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations, event_type_uses
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tx import Tx
+from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.internal_settings import internal_settings, take_over_types
+from redrive.webhooks.model import load
+from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
+from redrive.webhooks.secret_checks import refuse_malformed_secrets
+from redrive.webhooks.secrets import SecretCache, SecretUnavailable, parse_ref
+from redrive.webhooks.service_options import ServiceDeclaration
+from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.url import parse_url
+
+_APPLIED: Final = "services applied "
+"""Precedes a table's digest in the name of a maintenance job."""
+_FORCE_COMMAND: Final = "redrive init --force-services"
+
+
+class _ServiceChange(NamedTuple):
+    name: str
+    row: DestinationRow | None
+    previous: DestinationSettings | None
+    settings: DestinationSettings
+    rules: ServiceRules
+
+
+class DeclaredServices:
+    """The services that one process declares. Methods block."""
+
+    def __init__(self, ledger: Ledger, declared: Mapping[str, ServiceDeclaration], guard: AddressPolicy) -> None:
+        self._ledger = ledger
+        self._declared = declared
+        self._guard = guard
+        self._urls = {name: service.resolve_url() for name, service in declared.items()}
+        contents = [
+            (name, self._urls[name], service.secrets, service.policy.version, service.rules.as_dict())
+            for name, service in declared.items()
+        ]
+        self._marker = _APPLIED + hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()
+
+    def apply(self, *, force: bool = False, actor: str = CONFIGURATION) -> list[str]:
+        """Apply the declarations, and return the names of the changed services. :meth:`check` explains any others.
+
+        With ``force``, apply them even if they have been replaced, or if they take event types from tenants.
+        """
+        if not all(self._urls.values()) or (not force and self._ledger.read_sync(self._was_applied)):
+            return []
+
+        def write(tx: Tx, now: int) -> list[str]:
+            tx.rows(sql("gates_lock"))  # serializes concurrent starts
+            if not force and self._was_applied(tx):
+                return []
+            for row in _internal_rows(tx).values():
+                tx.rows(sql("destination_lock"), (row.destination_id,))
+            limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
+            for change in changes:
+                _save(tx, now, change, actor, reason=_FORCE_COMMAND if force else None)
+            service_limits.update_limits(tx, now, limits)
+            tx.run(sql("maintenance_set"), (self._marker, now))
+            return [change.name for change in changes]
+
+        return self._ledger.transact_sync(write, "operator")
+
+    def check(self) -> list[CheckResult]:
+        """Report every difference between the declarations and the ledger."""
+        if unset := [self._declared[name].url for name, url in self._urls.items() if not url]:
+            problem = f"this process cannot apply or compare [services], because {', '.join(unset)} is not set"
+            return [warning("services", problem, "set the variable wherever workers start")]
+        try:
+            return self._ledger.read_sync(lambda tx: list(self._findings(tx)))
+        except InvalidInput as exc:
+            return [check_from_error("services", exc)]
+
+    def _was_applied(self, tx: Tx) -> bool:
+        return bool(tx.rows(sql("maintenance_ran"), (self._marker,)))
+
+    def _changes(self, tx: Tx) -> Iterator[_ServiceChange]:
+        rows = _internal_rows(tx)
+        for name in sorted({*rows, *self._declared}):
+            row = rows.get(name)
+            stored_rules = None if row is None else row.service
+            previous = None if row is None else load(tx, row).settings
+            with errors_at(f"services.{name}", param="services", kind=ConfigError):
+                if name in self._declared:
+                    settings, rules = self._settings(name, previous), self._declared[name].rules
+                elif previous is not None and stored_rules is not None:
+                    settings, rules = previous, replace(stored_rules, job_types=(), is_declared=False)
+                else:
+                    continue
+                kept = [] if previous is None else self._kept_filters(tx, name, previous.event_types)
+                settings = replace(settings, event_types=tuple(sorted({*rules.job_types, *kept})))
+            if (settings, rules) != (previous, stored_rules):
+                yield _ServiceChange(name, row, previous, settings, rules)
+
+    def _settings(self, name: str, previous: DestinationSettings | None) -> DestinationSettings:
+        """Return a service's checked settings. An adopted destination keeps those that a table cannot declare."""
+        url = self._urls[name]
+        base = DestinationSettings(url) if previous is None else replace(previous, url=url)
+        settings = internal_settings(self._declared[name].applied_to(base))
+        settings.target(self._guard.for_service(parse_url(url)))
+        refuse_malformed_secrets(settings, previous)
+        return settings
+
+    def _kept_filters(self, tx: Tx, name: str, filters: tuple[str, ...]) -> list[str]:
+        """Return a service's subscriptions without the types that have moved to another service."""
+        own = self._declared[name].rules.job_types if name in self._declared else ()
+        declared = [EventFilter.parse(text) for service in self._declared.values() for text in service.rules.job_types]
+        others = [item for item in declared if item.text not in own]
+        moved = [text for text in filters if any(map(EventFilter.parse(text).overlaps, others))]
+        remaining = [
+            *(text for text in filters if text not in moved),
+            *event_type_uses.list_types(tx, moved, as_jobs=True),
+        ]
+        return [text for text in remaining if "*" in text or not matches_any(declared, text)]
+
+    def _findings(self, tx: Tx) -> Iterator[CheckResult]:
+        if names := ", ".join(change.name for change in self._changes(tx)):
+            problem = f"this file's [services] table is not in effect for {names}"
+            if self._was_applied(tx):
+                advice = f"deploy the later file, or to return to this one, run: {_FORCE_COMMAND}"
+                yield warning("services", f"{problem}, because a later one has replaced it", advice)
+            else:
+                yield warning("services", problem, "to apply it, run: redrive init")
+            return
+        for name, row in _internal_rows(tx).items():
+            if row.service is not None:
+                yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
+
+    def _check_service(self, name: str, filters: list[str]) -> CheckResult:
+        label, service = f"service {name}", self._declared.get(name)
+        if service is None:
+            advice = f"once it has no more jobs, run: redrive destination remove {name} --reason TEXT"
+            return warning(label, f"{name} is no longer declared, but still gets its jobs", advice)
+        try:
+            for ref in service.secrets:
+                SecretCache().resolve(parse_ref(ref))
+        except SecretUnavailable as exc:
+            return warning(label, exc.message, f"workers need this secret to send jobs to {name}")
+        if kept := [text for text in filters if text not in service.rules.job_types]:
+            options = " ".join(f"--event-type {shlex.quote(text)}" for text in service.rules.job_types)
+            advice = (
+                f"once they are no longer published, run: redrive destination change {name} {options} --reason TEXT"
+            )
+            return warning(label, f"{name} still gets {', '.join(kept)} jobs, which job_types no longer lists", advice)
+        return ok(label, service.summary)
+
+
+def forget_applied(tx: Tx) -> None:
+    """Let any table be applied again, as in a new ledger."""
+    markers = tx.rows(sql("maintenance_jobs"), (f"{_APPLIED}%",))
+    tx.many(sql("maintenance_forget"), [(marker,) for marker, _ in markers])
+
+
+def _internal_rows(tx: Tx) -> dict[str, DestinationRow]:
+    return {row.name: row for row in destinations.list_destinations(tx, NO_OWNER) if not row.removed}
+
+
+def _save(tx: Tx, now: int, change: _ServiceChange, actor: str, reason: str | None) -> None:
+    name, row, previous, settings, rules = change
+    subscribed = () if previous is None else previous.event_types
+    try:
+        take_over_types(tx, [text for text in rules.job_types if text not in subscribed], reason)
+    except Conflict as exc:
+        hint = f"use a prefix that only jobs have, or if these events are jobs, run: {_FORCE_COMMAND}"
+        raise ConfigError(f"services.{name}.job_types: {exc.message}", param="services", hint=hint) from None
+    tx.many(sql("policy_insert"), [(rule.policy.version, rule.policy.spec()) for rule in rules.types])
+    if row is None:
+        insert_destination(
+            tx,
+            now,
+            new_destination_id(),
+            settings,
+            tenant=NO_OWNER,
+            name=name,
+            actor=actor,
+            reason=reason,
+            service=rules,
+        )
+    else:
+        update_destination(tx, now, row, previous, settings, actor=actor, reason=reason, service=rules)
