@@ -39,6 +39,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedule_definition
+from redrive.webhooks import service_options
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat
 
@@ -104,6 +105,7 @@ TABLES = {
     "breaker": BREAKER_OPTIONS,
     "endpoint_template": options_of(EndpointTemplate),
     "signature_formats": options_of(SignatureFormat),
+    "services": service_options.OPTIONS,
     "portal_options": PORTAL_OPTIONS,
     "schedules": schedule_definition.OPTIONS,
     "recovery": options_of(RecoveryRules),

@@ -333,3 +333,25 @@ def test_budget_of_one_job_type_comes_without_a_command_that_changes_every_type(
     assert (finding["verdict"], finding["change"]["kind"], finding["change"]["text"]) == ("recommended", "none", "")
     comparison = shlex.split(finding["change"]["instruction"].partition("redrive ")[2])
     assert [item["handler"] for item in ok(*comparison, *options).json["items"]] == ["http/jobs.order"]
+
+
+@pytest.mark.slow
+def test_budget_of_a_declared_job_type_is_a_table_for_only_that_type(deployment, tmp_path):
+    file = tmp_path / "services.toml"
+    file.write_text('[services.jobs]\nurl="http://app/"\nsecret="env:UNSET"\njob_types=["jobs.**"]\nmax_attempts=5\n')
+    options = "--ledger", deployment.app.url, "--environment", "test", "--config", str(file), "-o", "json"
+    ok("init", *options)
+    for _ in range(30):
+        deployment.publish(event_type="jobs.order")
+        for outcome in (BUSY, OK):
+            deployment.desk.pass_time(STEP)
+            (lease,) = deployment.desk.reserve(routes=[("http/jobs.order", 1)])
+            deployment.desk.end(lease, outcome)
+    tune = "tune", "--handler", "http/jobs.order", "--survive", "1h", *options
+    (before,) = ok(*tune).json["items"]
+    settings = deployment.app.destinations.get("jobs").settings
+    file.write_text(file.read_text() + before["change"]["text"])
+    ok("init", *options)
+    (after,) = ok(*tune).json["items"]
+    assert after["policy"] != before["policy"]
+    assert deployment.app.destinations.get("jobs").settings == settings

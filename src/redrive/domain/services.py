@@ -45,12 +45,16 @@ class ServiceRules:
         """Return the most specific rule that matches a job type."""
         return next((rule for rule in self.types if filter_matches(rule.pattern, event_type)), None)
 
+    def is_long(self, event_type: str) -> bool:
+        """Return whether a job type may run for longer than the default timeout."""
+        return (self.rule_for(event_type) or self).timeout_s > DEFAULT_TIMEOUT_S
+
     def concurrency_of(self, event_type: str) -> int | None:
         """Return a job type's concurrency limit. By default, long types divide half of the service's among them."""
         rule = self.rule_for(event_type)
         if rule is not None and rule.concurrency is not None:
             return rule.concurrency
-        if (rule or self).timeout_s <= DEFAULT_TIMEOUT_S:
+        if not self.is_long(event_type):
             return None
         # A pattern counts twice, because it stands for several types.
         shares = sum(1 + ("*" in other.pattern) for other in self.types if other.timeout_s > DEFAULT_TIMEOUT_S)

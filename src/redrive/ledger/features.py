@@ -60,6 +60,8 @@ UNDECLARED_HOLDS: Final = Feature(
     "undeclared_holds", "0.7.0.dev1", "legal holds whose policy was removed or edited", False, table=""
 )
 """Recorded by :func:`record`, because the holds are in the swept database. Earlier releases delete the held rows."""
+DECLARED_SERVICES: Final = Feature("declared_services", "0.9.0.dev0", "declared services", False, table="")
+"""Earlier workers cannot read a service's settings, and defer its jobs without using an attempt."""
 
 FEATURES: Final = (
     Feature(
@@ -115,6 +117,7 @@ FEATURES: Final = (
         "channels", "0.8.0.dev1", "destinations with channels", True,
         "destination", """new.settings LIKE '%"channels":[%'""", "settings",
     ),
+    DECLARED_SERVICES,
 )  # fmt: skip
 
 

@@ -19,9 +19,11 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
 from redrive.errors import ConfigError, Conflict, InvalidInput
+from redrive.ledger import features
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
-from redrive.ledger.limits import service_limits
+from redrive.ledger.limits import gates, service_limits
+from redrive.ledger.limits.gate_names import display_name
 from redrive.ledger.limits.gates import CONFIGURATION
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, event_type_uses
@@ -151,6 +153,12 @@ class DeclaredServices:
         for name, row in _internal_rows(tx).items():
             if row.service is not None:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
+        for gate, declared in service_limits.read_concurrency(tx).items():
+            actual = gates.get_limit(tx, gate).concurrency
+            if actual not in (None, declared):
+                yield ok(
+                    "services", f"a limit on {display_name(tx, gate)} replaces concurrency {declared} with {actual}"
+                )
 
     def _check_service(self, name: str, filters: list[str]) -> CheckResult:
         label, service = f"service {name}", self._declared.get(name)
@@ -161,7 +169,7 @@ class DeclaredServices:
             for ref in service.secrets:
                 SecretCache().resolve(parse_ref(ref))
         except SecretUnavailable as exc:
-            return warning(label, exc.message, f"workers need this secret to send jobs to {name}")
+            return warning(label, exc.message, f"workers need it to sign the requests of service {name}")
         if kept := [text for text in filters if text not in service.rules.job_types]:
             options = " ".join(f"--event-type {shlex.quote(text)}" for text in service.rules.job_types)
             advice = (
@@ -189,6 +197,7 @@ def _save(tx: Tx, now: int, change: _ServiceChange, actor: str, reason: str | No
     except Conflict as exc:
         hint = f"use a prefix that only jobs have, or if these events are jobs, run: {_FORCE_COMMAND}"
         raise ConfigError(f"services.{name}.job_types: {exc.message}", param="services", hint=hint) from None
+    features.record(tx, features.DECLARED_SERVICES)
     tx.many(sql("policy_insert"), [(rule.policy.version, rule.policy.spec()) for rule in rules.types])
     if row is None:
         insert_destination(

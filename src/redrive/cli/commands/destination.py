@@ -191,6 +191,16 @@ def _warn_of_job_types(session: CliSession, previous: Sequence[str], subscribed:
         )
 
 
+def _describe_service(destination: Destination) -> list[tuple[str, str]]:
+    service = destination.service
+    if service is None:
+        return []
+    rules = "\n".join(
+        f"{rule.pattern}: timeout {rule.timeout_s:g} s, {rule.policy.max_attempts} attempts" for rule in service.types
+    )
+    return [("declared", "in redrive.toml" if service.is_declared else "no longer"), ("job types", rules or "-")]
+
+
 def _describe_events(destination: Destination, everything: str) -> str:
     if destination.removed:
         return "-"
@@ -245,6 +255,7 @@ def show(session: CliSession, name: Name) -> int | None:
             "success statuses",
             settings.acknowledge + "".join(f", {status} is {outcome}" for status, outcome in settings.overrides),
         ),
+        *_describe_service(destination),
         ("duplicates", f"{destination.receiver_duplicates:,} reported by the receiver"),
         ("added", format_time(destination.created_at, session.now())),
     ]

@@ -328,8 +328,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
             app = session.app()
             findings += _check_endpoint_addresses(app)
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
-        if services := _declared_services(app):
-            findings += services.check()
     else:
         session.out.note("size, secrets and addresses were not checked; fix the failures and run redrive check again")
     has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
@@ -338,6 +336,8 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             rollback_limit = app.ledger.read_sync(lambda tx: rollback.read_limit(tx, app.ledger.estimate()))
             findings.append(rollback_limit.check_result())
+            if services := _declared_services(app):
+                findings += services.check()
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_handlers(app.ledger, lambda: _handler_names(session))

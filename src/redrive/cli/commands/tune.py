@@ -240,8 +240,8 @@ def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
     if finding.change is not None and finding.new_max_attempts is not None:
         output.line("")
         output.line(finding.change.instruction)
-        if finding.change.text:
-            output.raw(f"  {escape_controls(finding.change.text)}")
+        for line in filter(None, finding.change.text.split("\n")):
+            output.raw(f"  {escape_controls(line)}")
 
 
 def _print_table(output: Output, table: ReportTable) -> None:

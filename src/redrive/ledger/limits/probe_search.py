@@ -15,11 +15,13 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.breaker_evidence import BreakerEvidence, ProbeCandidate
 from redrive.domain.gates import FOREVER, Breaker
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import failing_work
+from redrive.ledger.tables import destinations, failing_work
 from redrive.ledger.tx import Tx
 
 PAGE_SIZE = 1000
 """Number of new deliveries, and of older ones, that one search reads."""
+_LONG_PROBE_INTERVAL: Final = 13
+"""One probe in this many may be a long job although short ones wait, in case all of those are broken."""
 _MAX_SEQ: Final = 2**63 - 1
 
 
@@ -93,6 +95,14 @@ def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _
     return deliveries
 
 
+def _prefer_short_jobs(tx: Tx, destination: str, tenants: dict[ProbeCandidate, str]) -> dict[ProbeCandidate, str]:
+    """Omit a service's long jobs if it has others, because all of its jobs wait until the probe ends."""
+    row = destinations.find(tx, destination) if len({probe.work_type for probe in tenants}) > 1 else None
+    if row is None or (service := row.service) is None:
+        return tenants
+    return {probe: tenant for probe, tenant in tenants.items() if not service.is_long(probe.work_type)} or tenants
+
+
 def _offer(
     tx: Tx,
     now: int,
@@ -104,6 +114,8 @@ def _offer(
     """Store the best candidate for claims, unless the probe has started. Return whether it was brought forward."""
     for breaker, opened_at, probe_at, opens in tx.rows(sql("breaker_find"), (destination,)):
         if breaker == Breaker.OPEN:
+            if opens % _LONG_PROBE_INTERVAL:
+                tenants = _prefer_short_jobs(tx, destination, tenants)
             previous = evidence.probe
             streaks, latest_at = Streaks(failing_work.load(tx, destination, set(tenants.values()))), probe_at
             if tenants and streaks.active and len({*tenants.values(), *(s.tenant for s in streaks.active)}) > 1:

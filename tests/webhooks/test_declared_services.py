@@ -1,0 +1,300 @@
+"""Services that redrive.toml declares."""
+
+import json
+import shlex
+import threading
+import tomllib
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+
+import psycopg
+import pytest
+from tests.support.cli_rig import call, ok, run, until
+from tests.support.copies import copy_of
+from tests.support.earlier_release import Release
+from tests.support.endpoints_rig import add_internal, concurrently
+from tests.support.engine_support import SECRET
+
+from redrive import AddressPolicy, Conflict, DestinationSettings, InvalidInput, Redrive
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.worker_report import DestinationTally, WorkerReport
+from redrive.errors import ForbiddenAddress
+from redrive.ledger.lifecycle.worker_report import store_report
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.probe_search import search_probe
+from redrive.recovery.resend import Resend
+from redrive.webhooks.service_options import parse_services
+from redrive.webhooks.services import DeclaredServices
+
+pytestmark = pytest.mark.slow
+
+on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
+on_postgres = pytest.mark.parametrize("saas", ["postgres"], indirect=True)
+JOBS = '[services.jobs]\nurl = "env:JOBS_URL"\nsecret = "env:JOBS_SECRET"\njob_types = ["jobs.**"]\n'
+
+
+@pytest.fixture
+def cli(saas, tmp_path, monkeypatch):
+    """Return a function that runs a command with a configuration file."""
+    monkeypatch.setenv("JOBS_URL", saas.hooks.url("/jobs"))
+    monkeypatch.setenv("JOBS_SECRET", SECRET)
+
+    def with_file(text, command="init", runner=ok):
+        file = tmp_path / "services.toml"
+        file.write_text(text)
+        return runner(*shlex.split(command), "--config", str(file), "--ledger", saas.url)
+
+    return with_file
+
+
+def parse(text):
+    return parse_services(tomllib.loads(text)["services"])
+
+
+def limits(saas):
+    return {view.name if view.kind == "handler" else "all": view.concurrency for view in saas.app.limits.list()}
+
+
+def budget(saas, event_type):
+    (delivery,) = saas.publish(event_type).deliveries
+    return saas.app.operations.show(delivery).max_attempts
+
+
+def received(saas):
+    return [json.loads(body)["type"] for _, _, body in saas.hooks.seen]
+
+
+def findings(cli, text):
+    return [item for item in cli(text, "check -o json", run).json["checks"] if item["check"].startswith("service")]
+
+
+@on_sqlite
+def test_only_the_declared_service_reaches_its_private_address(saas, cli, tmp_path):
+    saas.app.address_policy, url = AddressPolicy(), saas.hooks.url("/jobs")
+    cli(JOBS, "worker --burst", partial(call, cwd=tmp_path))
+    saas.publish("jobs.a")
+    saas.work(after=600)
+    assert received(saas) == ["jobs.a"]
+    settings = saas.app.destinations.get("jobs").settings
+    with pytest.raises(ForbiddenAddress):
+        saas.app.destinations.add("copy", settings, internal=True)
+    with pytest.raises(ForbiddenAddress):
+        saas.acme.create(url)
+    cli("[services]")
+    with pytest.raises(ForbiddenAddress):
+        saas.app.destinations.update("jobs", replace(settings, url=saas.hooks.url("/admin")))
+
+
+def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, cli, monkeypatch):
+    newer = JOBS + "max_attempts = 3\nconcurrency = 4\n" + JOBS.replace("jobs", "mail")
+    cli(JOBS)
+    cli(newer)
+    audit = list(saas.app.audit.export())
+    assert "warning" not in cli(newer).err + cli("").err
+    assert "--force-services" in cli(JOBS).err
+    assert [item["state"] for item in findings(cli, JOBS)] == ["warning"]
+    with monkeypatch.context() as patch:
+        patch.delenv("JOBS_URL")
+        assert "JOBS_URL" in cli(JOBS + "timeout = 1").err
+    cli(JOBS, "init --force-services --dry-run")
+    assert (list(saas.app.audit.export()), budget(saas, "jobs.a")) == (audit, 3)
+    cli(JOBS, "init --force-services")
+    assert budget(saas, "jobs.a") == 24
+
+
+@on_postgres
+def test_concurrent_starts_apply_the_file_once(saas, cli):
+    def start():
+        with saas.application() as app:
+            return DeclaredServices(app.ledger, parse(JOBS), AddressPolicy()).apply()
+
+    assert sorted(concurrently(*[start] * 4)) == [[], [], [], ["jobs"]]
+
+
+def test_most_specific_retry_policy_applies_to_published_and_resent_jobs(saas, cli):
+    types = {
+        "jobs.**": "max_attempts=5",
+        "jobs.a.*": "max_attempts=1",
+        "jobs.a.b": "timeout=9",
+        "jobs.a.c": "max_attempts=2",
+    }
+    cli(JOBS + "".join(f'types."{name}".{setting}\n' for name, setting in types.items()))
+    assert [budget(saas, name) for name in ("jobs.x", "jobs.a.x", "jobs.a.b", "jobs.a.c")] == [5, 1, 1, 2]
+    saas.work(after=600)
+    saas.hooks.answers["/jobs"] = 500
+    saas.app.plans.create(Resend(destination="jobs", event_type="jobs.a.x"), reason="testing", start=True)
+    for _ in range(3):
+        saas.work(after=5)
+    assert saas.app.operations.show(saas.received()[4]).max_attempts == 1
+
+
+@on_postgres
+def test_sql_publish_uses_the_policy_of_the_type(saas, cli):
+    cli(JOBS + 'types."jobs.*" = { max_attempts = 2, max_age = "1h" }')
+    with psycopg.connect(saas.url) as conn:
+        conn.execute("SELECT redrive.publish('jobs.a', '{}', '1', 'acme')")
+        query = "SELECT max_attempts, deadline_at - first_due_at FROM redrive.delivery"
+        assert conn.execute(query).fetchall() == [(2, 3_600_000_000)]
+
+
+def test_long_jobs_of_a_new_type_leave_permits_for_short_ones(saas, cli):
+    cli(JOBS + 'types."jobs.slow.*".timeout = "5m"')
+    finish = threading.Event()
+    saas.hooks.act = lambda headers, body: (b"slow" in body and finish.wait(120), {})[1]
+    for event_type in ["jobs.slow.a"] * 12 + ["jobs.quick"] * 30:
+        saas.publish(event_type)
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(saas.work, 600)
+        try:
+            until(lambda: received(saas).count("jobs.quick") == 30)
+            assert received(saas).count("jobs.slow.a") <= 2
+        finally:
+            finish.set()
+        worker.result()
+    assert limits(saas) == {"all": 10, "http/jobs.slow.a": 2}
+
+
+@on_sqlite
+def test_type_outlasts_the_timeout_of_its_service(saas, cli):
+    text = JOBS + 'timeout = "100ms"\nmax_attempts = 1\ntypes."jobs.slow".timeout = "5m"'
+    cli(text)
+    (slow,) = saas.publish("jobs.slow").deliveries
+    (short,) = saas.publish("jobs.short").deliveries
+    saas.hooks.act = lambda *_: until(lambda: saas.app.operations.show(short).disposition == "dead") and {}
+    saas.work(after=600)
+    assert saas.app.operations.show(slow).disposition == "delivered"
+    assert cli(text, "config -o json").json["settings"]["drain"]["value"] == 300
+
+
+@on_sqlite
+def test_limits_follow_the_file_unless_an_operator_overrides_them(saas, cli):
+    cli(JOBS + 'types."jobs.a".concurrency = 2\ntypes."jobs.b".concurrency = 2')
+    gate = Gate(GateKind.HANDLER, "http/jobs.a")
+    saas.app.limits.set(gate, concurrency=7)
+    cli(JOBS + 'concurrency = 20\ntypes."jobs.a".concurrency = 3')
+    assert limits(saas) == {"all": 20, "http/jobs.a": 7}
+    saas.app.limits.clear(gate)
+    saas.app.limits.apply()
+    assert limits(saas) == {"all": 20, "http/jobs.a": 3}
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[services]",
+        JOBS.replace("jobs.**", "mail.**"),
+        JOBS.replace("jobs.**", "jobs.a"),
+        JOBS.replace("s.jobs", "s.new"),
+    ],
+    ids=["removed", "other types", "fewer types", "renamed"],
+)
+def test_removal_loses_repeats_and_leaks_no_job(saas, cli, text):
+    saas.acme.create(saas.hooks.url("/acme"))
+    cli(JOBS)
+    saas.publish("jobs.a")
+    assert "warning" in cli(text).err
+    saas.publish("jobs.a")
+    saas.publish("jobs.unseen")
+    saas.work(after=600)
+    assert [path for path, _, _ in saas.hooks.seen] == ["/jobs"] * 3
+
+
+@on_sqlite
+def test_adopted_destination_refuses_edits_except_the_advised_one(saas, cli):
+    existing = add_internal(saas, event_types=("old.**",), headers=(("X-Team", "a"),))
+    cli(JOBS)
+    adopted = saas.app.destinations.get("jobs")
+    assert (adopted.destination_id, adopted.settings.headers) == (existing.destination_id, existing.settings.headers)
+    for edit in ("change jobs --max-attempts 2", "change jobs --event-type old.**", "remove jobs --yes"):
+        refused = cli("", f"destination {edit} --reason testing", run)
+        assert (refused.code, "[services.jobs]" in refused.err) == (6, True)
+    with pytest.raises(Conflict):
+        saas.app.destinations.rotate_secret("jobs", "env:OTHER", overlap_us=0)
+    cli(JOBS, findings(cli, JOBS)[0]["advice"].partition("run: redrive ")[2])
+    assert [item["state"] for item in findings(cli, JOBS)] == ["ok"]
+    cli("[services]")
+    cli("", "destination remove jobs --yes --reason unused")
+    assert findings(cli, "[services]") == []
+
+
+@on_sqlite
+def test_declaration_takes_events_from_tenants_only_if_forced(saas, cli):
+    saas.app.destinations.add("crm", DestinationSettings(saas.hooks.url("/crm"), allow_http=True), tenant="acme")
+    saas.publish("jobs.posted")
+    assert cli(JOBS, "init", run).code != 0
+    cli(JOBS, "init --force-services")
+
+
+@on_sqlite
+def test_adopted_copy_declares_its_service_anew(saas, cli, request):
+    cli(JOBS)
+    saas.publish("jobs.inherited")
+    saas.app.close()
+    with copy_of(saas.url, request) as url, Redrive(url, environment="staging") as staging:
+        staging.adopt_ledger("development", reason="refresh")
+        assert DeclaredServices(staging.ledger, parse(JOBS), AddressPolicy()).apply() == ["jobs"]
+        staging.publish("jobs.own", {})
+        staging.run(burst=True)
+    assert received(saas) == ["jobs.own"]
+
+
+@on_sqlite
+def test_open_breaker_probes_with_a_short_job(saas, cli):
+    cli(JOBS + 'types."jobs.slow".timeout = "5m"')
+    saas.clock.advance(600)
+    for event_type in ("jobs.slow", "jobs.short", "jobs.slow"):
+        saas.publish(event_type)
+    jobs, write = saas.app.destinations.get("jobs").destination_id, saas.app.ledger.transact_sync
+    report = WorkerReport(destinations=[DestinationTally(jobs, 0, 50, None, None, failed_types=["jobs.a"])])
+    for _ in range(3):
+        write(lambda tx, now: store_report(tx, now, 1, report, BreakerRules()))
+        saas.clock.advance(2)
+    write(partial(search_probe, BreakerRules(), jobs, 0))
+    assert saas.app.ledger.read_sync(lambda tx: gates.load_row(tx, Gate(GateKind.DESTINATION, jobs))).probe_seq == 2
+
+
+@pytest.mark.full
+@on_postgres
+def test_running_older_worker_leaves_the_jobs_to_a_newer_one(saas, cli, tmp_path):
+    with (
+        Release("0.8.0", saas.url, tmp_path).start("worker") as old,
+        psycopg.connect(saas.url, autocommit=True) as conn,
+    ):
+        try:
+            until(lambda: conn.execute("SELECT 1 FROM redrive.worker").fetchall())
+            cli(JOBS + "max_attempts = 1")
+            saas.publish("jobs.a")
+            until(
+                lambda: conn.execute("SELECT 1 FROM redrive.delivery_state WHERE fence > 0 AND attempt = 0").fetchall()
+            )
+        finally:
+            old.terminate()
+    saas.work(after=3600)
+    assert received(saas) == ["jobs.a"]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (JOBS + "timeuot = 1", "did you mean timeout"),
+        (JOBS + 'types."jobs.a".max_attemps = 1', "did you mean max_attempts"),
+        (JOBS + "types.jobs.a.timeout = 1", "quotes"),
+        (JOBS + 'types."job.a".timeout = 1', "job_types"),
+        (JOBS + "timeout = [1]", "services.jobs.timeout"),
+        (JOBS + "concurrency = 0", "services.jobs.concurrency"),
+        (JOBS + 'max_attempts = "3"', "max_attempts"),
+        (JOBS.replace("env:JOBS_SECRET", SECRET), "env:NAME"),
+        (JOBS.replace("jobs.**", "*"), "prefix"),
+        ("[services.jobs]", "url"),
+        ('[services]\nurl = "http://app/"', "must be a table"),
+    ],
+)
+def test_mistake_is_explained_without_the_secret(text, expected):
+    with pytest.raises(InvalidInput) as caught:
+        parse(text)
+    explanation = f"{caught.value.message} {caught.value.hint}"
+    assert expected in explanation
+    assert SECRET not in explanation
