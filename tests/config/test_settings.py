@@ -75,6 +75,7 @@ TABLES = {
     "limits",
     "breaker",
     "schedules",
+    "services",
     "recovery",
     "cleanup",
     "queues",

@@ -78,7 +78,7 @@ class CompiledDestination:
         self._secrets = secrets
         self._clock = clock
         target = parse_url(settings.url)
-        self._address_policy = guard.for_service(target) if destination.service else settings.address_policy(guard)
+        self._address_policy = guard.for_service(target.port) if destination.service else settings.address_policy(guard)
         self.forbidden = False
         try:
             self._address_policy.check_target(target)

@@ -182,9 +182,9 @@ class AddressPolicy:
                 ) from None
         return cls(tuple(networks), frozenset(allowed_ports), allow_http)
 
-    def for_service(self, target: ParsedUrl) -> AddressPolicy:
+    def for_service(self, port: int) -> AddressPolicy:
         """Return the policy for a declared service's own URL, which may be private. Link-local ranges stay blocked."""
-        return AddressPolicy((*self.allowed_private, *_SERVICE_NETWORKS), frozenset({target.port}), allow_http=True)
+        return AddressPolicy((*self.allowed_private, *_SERVICE_NETWORKS), frozenset({port}), allow_http=True)
 
     def judge(self, address: object) -> str | None:
         """Return None if the address is allowed, or a reason code if it is blocked. Never raises.

@@ -125,7 +125,7 @@ class DeclaredServices:
         url = self._urls[name]
         base = DestinationSettings(url) if previous is None else replace(previous, url=url)
         settings = internal_settings(self._declared[name].applied_to(base))
-        settings.target(self._guard.for_service(parse_url(url)))
+        settings.target(self._guard.for_service(parse_url(url).port))
         refuse_malformed_secrets(settings, previous)
         return settings
 
