@@ -7,11 +7,14 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from starlette.testclient import TestClient
 from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, run_sweep
 from tests.cleanup.model_tables import NOTES, table
 from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
 
+from redrive.console import Console
+from redrive.domain.actor import Actor, Role
 from redrive.errors import Conflict
 
 pytestmark = pytest.mark.slow
@@ -114,6 +117,8 @@ def test_commands_name_the_next_step(swept: Swept, tmp_path: Path, monkeypatch: 
         app.sweeps.confirm(second, reason="expected")
         app.sweeps.cancel(second, reason="not now")
         app.run(burst=True)
+        console = TestClient(Console(app, resolve_actor=lambda request: Actor("ada", Role.VIEWER)))
+        assert "2 stopped early" in console.get("/sweeps").text
     shown = output("show", second)
     assert "2 of 2 ended (2 stopped early)" in shown
     assert f"sweep resume {second}" in shown

@@ -315,6 +315,11 @@ def _problems_first(view: TenantView) -> tuple[int, int, str]:
     return _STATE_ORDER.index(view.state), -view.eligible, view.tenant
 
 
+def _progress_text(view: SweepView) -> str:
+    outcome = f"ended ({view.stopped:,} stopped early)" if view.stopped else "done"
+    return f"{view.done:,} of {plural(view.partitions, 'partition')} {outcome}"
+
+
 def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, verb: str) -> Headline:
     rows_text = f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {verb}"
     held_text = f", {plural(view.held, 'row')} kept under legal hold" if view.held else ""
@@ -322,14 +327,14 @@ def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int,
         title = f"Cancelled by {view.cancelled_by} at {clock(view.cancelled_at, now)}"
         return Headline("off", "warn", title, f"{view.cancelled_why}. {rows_text}{held_text}.")
     if failed_tenant is not None:
-        progress_text = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
+        progress_text = _progress_text(view)
         return Headline("dead", "bad", f"{progress_text}; {failed_tenant.tenant} failed", f"{rows_text}{held_text}.")
     if view.awaits_confirmation:
         return Headline("pause", "warn", "Awaiting confirmation", f"{capitalize_first(view.problem or '')}.")
     if view.problem is not None and not view.disabled:
         return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows_text}{held_text}.")
     if view.ended_at is None:
-        title = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
+        title = _progress_text(view)
         return Headline(
             "run", "run", title, f"Started {format_relative_time(view.began_at, now)}. {rows_text}{held_text}."
         )
