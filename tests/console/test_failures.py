@@ -17,6 +17,7 @@ from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.insight.failures import snapshot
 from redrive.insight.failures.survey import ScanLimits
+from redrive.webhooks.settings import DestinationSettings
 
 pytestmark = pytest.mark.slow
 
@@ -170,6 +171,25 @@ def test_destination_pages_list_idle_destinations_once_after_the_others(rig: Con
     pages = [ops.get(f"/destinations?page={number}").text for number in (1, 9)]
     assert re.findall(r'href="/destinations/(dst_\w+)', "".join(pages)) == list(rig.ids.values())
     assert mentions(page_text(ops, "/destinations?q=idle-5"), "Failing 0", "Healthy 5")
+
+
+@pytest.mark.parametrize("kind", ["python", "http"])
+def test_overview_puts_failing_jobs_above_customers_endpoints(rig: ConsoleRig, kind: str) -> None:
+    rig.destination("gone-hooks", "zenith")
+    rig.publish(1, "zenith")
+    rig.app.destinations.disable("gone-hooks", tenant="zenith", reason="returned 410")
+    outage(rig, "crm")
+    handler = "mail" if kind == "python" else "http/jobs.mail"
+    if kind == "python":
+        work(rig, BUG, 5, handler=handler, tenant="shop")
+    else:
+        settings = DestinationSettings("https://example.com/jobs", event_types=("jobs.**",), policy=RETRIES)
+        rig.app.destinations.add("jobs", settings, internal=True)
+        rig.publish(5, "shop", "jobs.mail")
+        assert rig.work(BUSY, handlers=("webhook", handler)) == 5
+    rig.desk.register("all", f'[["{handler}", 1], ["webhook", 1]]')
+    page = visible(main_of(rig.browser().get("/").text))
+    assert page.index(handler) < page.index("crm") < page.index("gone-hooks")
 
 
 def test_key_search_of_many_tenants_runs_in_the_background(rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:

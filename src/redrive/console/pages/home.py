@@ -27,6 +27,8 @@ from redrive.console.formatting import (
 from redrive.console.pages.redrives import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
@@ -67,6 +69,8 @@ def show(visit: UserContext) -> Response:
     listed = list(filter(_is_listed, health.blockers))
     others = [blocker for blocker in without_failure_rows(listed, report) if blocker is not leading]
     unlisted = sum(total.blockers for total in health.totals if _is_listed(total)) - len(listed)
+    groups = sorted(report.groups, key=lambda group: not _is_failing_job(group))
+    failures_first = _has_failing_jobs(summary) and any(map(_is_customer_endpoint, others))
     pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
     has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
@@ -77,13 +81,14 @@ def show(visit: UserContext) -> Response:
         "home",
         "Overview",
         told={str(pause.number)} if pause else set(),  # the headline covers this pause, so it gets no banner
-        state=f"{summary.cause is OverallStatus.EMPTY} {leading and leading.id} {has_attempts}",
+        state=f"{summary.cause is OverallStatus.EMPTY} {leading and leading.id} {has_attempts} {failures_first}",
         found=summary,
         leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
         blockers=build_rows(visit, others[:_MAX_BLOCKERS], summary.now_at),
         omitted_blockers=unlisted + len(others[_MAX_BLOCKERS:]),
         headline=headline(visit, summary),
-        failures=build_table(visit, report, report.groups, report.total),
+        failures=build_table(visit, report, groups, report.total),
+        failures_first=failures_first,
         unapproved_count=count_unapproved(recent_replays, visit.now),
         throughput=throughput,
         since=since,
@@ -98,7 +103,22 @@ def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
     """Return the most severe problem, unless the table of failure groups presents it."""
     problems = summary.health.problems if summary.health and summary.cause is not OverallStatus.EMPTY else []
     problems = [blocker for blocker in problems if blocker.code is not BlockerCode.DEAD_LETTERS]
+    if _has_failing_jobs(summary):
+        problems = [blocker for blocker in problems if not _is_customer_endpoint(blocker)]
     return problems[0] if problems and not problems[0].code.is_failure else None
+
+
+def _is_failing_job(group: FailureGroup) -> bool:
+    """Return whether a group is an ongoing failure of the team's own Python or HTTP jobs."""
+    return group.kind is not FailureKind.DESTINATION and group.state is FailureState.FAILING
+
+
+def _has_failing_jobs(summary: SystemSummary) -> bool:
+    return summary.failures is not None and any(map(_is_failing_job, summary.failures.groups))
+
+
+def _is_customer_endpoint(blocker: WorkBlocker) -> bool:
+    return blocker.scope == "destination" and blocker.tenant not in (None, NO_OWNER, DEFAULT_TENANT)
 
 
 def _is_listed(blocker: WorkBlocker | BlockerTotal) -> bool:
