@@ -61,13 +61,17 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
     mismatches = []
     for role in Role:
         for restriction, limits in LIMITS.items():
-            if role is Role.CUSTOMER and restriction != "tenant":
+            if (role is Role.CUSTOMER and restriction != "tenant") or (role, restriction) == (
+                Role.PORTAL,
+                "event type",
+            ):
                 continue
             user = access_rig.person(f"{role.label} of {restriction}", role, **limits)
             for route in routes():
+                admits = {Role.CUSTOMER: route.operation.customers, Role.PORTAL: route.operation.link_issuers}
                 # A tenant's token is refused any declared schedule but its own, whether or not it exists.
                 refused = (
-                    (not route.operation.customers if role is Role.CUSTOMER else role < route.role)
+                    not admits.get(role, role >= route.role)
                     or not allows_restricted_token(route, restriction)
                     or (restriction != "all" and route.path.startswith("/schedules/{schedule}"))
                 )

@@ -111,7 +111,7 @@ def endpoint() -> Iterator[Receiver]:
         yield server
 
 
-STAFF_ROLES = [role for role in Role if role is not Role.CUSTOMER]
+STAFF_ROLES = [role for role in Role if role.is_staff]
 
 
 @pytest.fixture

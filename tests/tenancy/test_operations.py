@@ -104,6 +104,8 @@ def test_operations_reject_insufficient_roles_and_users_limited_to_event_types_w
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]
         actors = [Actor("ada", role) for role in Role if Role.CUSTOMER < role < operation.role]
+        if not operation.link_issuers:
+            actors.append(Actor("ada", Role.PORTAL))
         if operation.partition < AccessPartition.EVENT_TYPE:
             actors.append(Actor("ada", Role.ADMIN, event_types=frozenset({"**"})))
         for actor in actors:

@@ -85,12 +85,18 @@ class Operation:
     """Whether the customer role may call it too."""
     read_only: bool = False
     """Whether a read-only customer may call it too, because it changes nothing and reveals no secret."""
+    link_issuers: bool = False
+    """Whether the portal role may call it too."""
 
     def authorize(self, actor: str | None) -> None:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
         if not isinstance(actor, Actor):
             return
-        required_role = Role.CUSTOMER if self.customers and actor.role is Role.CUSTOMER else self.role
+        if self.link_issuers and Role.PORTAL < actor.role < self.role:
+            hint = f"this requires the portal or {self.role.label} role"
+            raise Forbidden(f"{actor.role.person} cannot {self.action}", param="actor", hint=hint)
+        is_admitted = {Role.CUSTOMER: self.customers, Role.PORTAL: self.link_issuers}.get(actor.role)
+        required_role = actor.role if is_admitted else self.role
         require_permission(actor, required_role, self.action)
         if actor.read_only and not self.read_only:
             raise Forbidden(f"{actor} has read-only access, and cannot {self.action}", param="actor")
@@ -115,12 +121,13 @@ def operation(
     *,
     customers: bool = False,
     read_only: bool = False,
+    link_issuers: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
     An integer ``tenant`` is passed on as its decimal text.
     """
-    declaration = Operation(role, action, partition, endpoint, customers, read_only)
+    declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
         names = list(inspect.signature(method).parameters)

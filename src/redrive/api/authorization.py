@@ -71,8 +71,8 @@ class Caller:
         if restriction.event_types is not None:
             types = frozenset(lookup.event_type(actor, pattern) for pattern in restriction.event_types)
         role, higher_role = sorted((actor.role, Role.read(restriction.role)))
-        if role is Role.CUSTOMER and higher_role not in (Role.CUSTOMER, Role.ADMIN):
-            # Only an admin has all of a customer's permissions, so neither of these roles is a part of the other.
+        if not role.is_staff and higher_role not in (role, Role.ADMIN):
+            # Only an admin has all permissions of the customer and portal roles, so neither role includes the other.
             raise Forbidden(f"{actor.role.person} cannot act as {Role.read(restriction.role).person}", param="restrict")
         read_only = actor.read_only or restriction.read_only
         restricted_actor = Actor(actor, role, actor.source, tenants, types, read_only=read_only)

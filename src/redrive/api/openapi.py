@@ -77,6 +77,8 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
     )
     if route.operation.customers:
         access_note += " A customer token may call it too."
+    if route.operation.link_issuers:
+        access_note += " A portal token may call it too."
     body = {}
     if body_fields:
         required = [name for name in request_fields.required if name in body_fields]

@@ -122,6 +122,8 @@ class Tokens:
             raise InvalidInput(f"a token must allow at least one {param[:-1].replace('_', ' ')}", param=param)
         if role is Role.CUSTOMER:
             check_customer_scope(tenant_names, types)
+        if role is Role.PORTAL and types is not None:
+            raise InvalidInput("the portal role cannot be limited to event types", param="event_types")
         if lasts_us <= 0:
             raise InvalidInput("a token's lifetime must be greater than zero", param="lasts")
 
@@ -172,7 +174,7 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
-    @operation(Role.ADMIN, "revoke sessions", BY_TENANT, post("/sessions/revoke", "revoke_sessions"))
+    @operation(Role.ADMIN, "revoke sessions", BY_TENANT, post("/sessions/revoke", "revoke_sessions"), link_issuers=True)
     def revoke_sessions(
         self, *, tenant: str | None = None, user: str | None = None, reason: str | None = None, actor: str = "library"
     ) -> SessionRevocation:
@@ -186,13 +188,16 @@ class Tokens:
             user: The ``user`` of the portal links, or the name of the token that signed in. If omitted, all of the
                 tenant's users are signed out.
             reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log. Must be an admin.
+            actor: User to authorize and record in the audit log. Must be an admin, or have the portal role and set
+                ``tenant``.
 
         Raises:
             InvalidInput: Neither ``tenant`` nor ``user`` is set.
         """
         if tenant is None and user is None:
             raise InvalidInput("set tenant, user or both to select the sessions to revoke", param="tenant")
+        if tenant is None:  # this would also end console sessions
+            require_permission(actor, Role.ADMIN, "revoke sessions without naming a tenant")
         user = None if user is None else check_label(user, "user")
         tenants = lookup.resolve_tenants(actor, None if tenant is None else check_label(tenant, "tenant"))
 
@@ -337,16 +342,20 @@ def _insert_token(
     return secret, token_id
 
 
+def _may_use(role: Role, source: str) -> bool:
+    """Return whether a role can use an interface. The portal is for customers, and the console for staff."""
+    return source == "api" or (role is Role.CUSTOMER if source == "portal" else role.is_staff)
+
+
 def _get_valid_row(tx: Tx, now: int, secret: str, source: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
-    is_valid_here = bool(rows) and (source == "api" or (rows[0][3] == Role.CUSTOMER.label) is (source == "portal"))
-    if not is_valid_here or rows[0][1] not in kinds:
+    if not rows or not _may_use(Role.read(rows[0][3]), source) or rows[0][1] not in kinds:
         raise Unauthenticated(
             "unknown token", param="token", hint="create a token: redrive token create --role operator"
         )
     _, kind, _, role, *_, expires_at, ended_at = rows[0]
-    hint = None if role == Role.CUSTOMER.label else "create a new token: redrive token create --role operator"
+    hint = None if role == Role.CUSTOMER.label else f"create a new token: redrive token create --role {role}"
     if ended_at is not None:
         reason = "was already used or revoked" if kind == "link" else "was revoked"
         raise Unauthenticated(f"the {kind} {reason}", param="token", hint=hint)

@@ -60,7 +60,7 @@ class Access:
         """Return the authenticated user, or None."""
         if self._resolve_actor is not None:
             user = await resolve_actor(self._resolve_actor, request)
-            return None if user is not None and role_of(user) is Role.CUSTOMER else user
+            return None if user is not None and not role_of(user).is_staff else user
         secret = request.cookies.get(self.cookie)
         if secret is None:
             return None

@@ -23,6 +23,8 @@ DEFAULT_TENANT: Final[str] = _Omitted("default")
 class Role(enum.IntEnum):
     """An access level. From viewer to admin, each role includes the permissions of the roles before it."""
 
+    PORTAL = -2
+    """Can create and revoke portal links, and nothing else."""
     CUSTOMER = -1
     """Can manage one tenant's endpoints, and nothing else."""
     VIEWER = 0
@@ -39,6 +41,11 @@ class Role(enum.IntEnum):
         """The lower-case display name."""
         return self.name.lower()
 
+    @property
+    def is_staff(self) -> bool:
+        """Whether the role is one of viewer to admin, which can use the console."""
+        return self >= Role.VIEWER
+
     @classmethod
     def read(cls, word: str) -> Role:
         """Return the role with this name, or raise :class:`~redrive.errors.InvalidInput`."""
@@ -50,6 +57,8 @@ class Role(enum.IntEnum):
     @property
     def person(self) -> str:
         """The role's name with its indefinite article, such as ``an operator``."""
+        if self is Role.PORTAL:
+            return "a portal link issuer"
         return f"{'an' if self.label[0] in 'aeiou' else 'a'} {self.label}"
 
 

@@ -319,7 +319,7 @@ class Endpoints(EndpointDeliveries):
 
         return self._record(self._edit(endpoint, actor, edit), new_secret)
 
-    @operation(Role.ADMIN, "create portal links", BY_TENANT)
+    @operation(Role.ADMIN, "create portal links", BY_TENANT, link_issuers=True)
     def portal_link(
         self,
         portal_url: str,
@@ -337,7 +337,7 @@ class Endpoints(EndpointDeliveries):
                 and its session.
             expires_in: Time within which the link must be opened, up to one day.
             read_only: Let the visitor view endpoints, deliveries and payloads, but not change them or reveal secrets.
-            actor: User whose permissions apply. Customers cannot create links.
+            actor: User whose permissions apply. Must have the portal or admin role.
         """
         self._authorize(actor)
         lasts_us = duration_us(expires_in, "expires_in")

@@ -24,7 +24,10 @@ group = typer.Typer(help="Manage access tokens for the console and the API.", no
 def create(
     session: CliSession,
     role: Annotated[
-        str, typer.Option("--role", help="Role to grant: viewer, operator, approver, admin or customer", metavar="ROLE")
+        str,
+        typer.Option(
+            "--role", help="Role to grant: viewer, operator, approver, admin, customer or portal", metavar="ROLE"
+        ),
     ],
     name: Annotated[
         str | None,
@@ -58,7 +61,7 @@ def create(
 
     A viewer has read-only access. An operator can also pause deliveries and run replays. An approver can also approve
     other people's replay plans. An admin can do everything. A customer can only manage the webhook endpoints of the
-    one tenant in --tenant.
+    one tenant in --tenant. The portal role can only create and revoke portal links.
 
     Example: redrive token create --role viewer --name dashboard --for 30d
     """
@@ -116,6 +119,8 @@ def print_tokens(session: CliSession, tokens: Sequence[TokenView]) -> None:
 def _describe_work(token: TokenView) -> str:
     if token.role == Role.CUSTOMER.label:
         return "its endpoints"
+    if token.role == Role.PORTAL.label:
+        return "portal links"
     return "all work" if token.event_types is None else ", ".join(token.event_types)
 
 

@@ -1,0 +1,6 @@
+-- Allow tokens with the portal role. Older releases keep working, and refuse these tokens.
+
+-- Existing rows passed a stricter check, so they need no scan.
+ALTER TABLE {schema}.operator_token DROP CONSTRAINT operator_token_role_check,
+  ADD CONSTRAINT operator_token_role_check
+  CHECK (role IN ('portal', 'customer', 'viewer', 'operator', 'approver', 'admin')) NOT VALID;
