@@ -201,6 +201,32 @@ def test_two_tabs_keep_working_in_their_own_accounts(chromium, shop, mode):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [({}, ["light", "light"]), ({"color_scheme": "auto"}, ["light", "dark"]), ({"color_scheme": "dark"}, ["dark"] * 2)],
+)
+def test_dark_mode_is_opt_in(chromium, shop, options, expected):
+    with open_portal(chromium, shop, **options) as page:
+        for preference, scheme in zip(("light", "dark"), expected, strict=True):
+            page.emulate_media(color_scheme=preference)
+            expect(page.locator("html")).to_have_css("color-scheme", scheme)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("color", ["#4f46e5", "#000"])
+def test_dark_mode_keeps_its_contrast(chromium, shop, color):
+    endpoint = shop.acme.create(shop.hooks.url("/old"))
+    (delivery_id,) = shop.publish().deliveries
+    shop.hooks.answers["/old"] = 410
+    work(shop)
+    paths = {"endpoint": f"endpoints/{endpoint.id}", "delivery": f"deliveries/{delivery_id}", "new": "endpoints/new"}
+    with open_portal(chromium, shop, color=color, color_scheme="dark") as page:
+        for name, path in paths.items():
+            page.goto(f"{MOUNT}/{path}")
+            check(page, f"dark-{color[1:]}-{name}")
+
+
+@pytest.mark.full
 def test_customer_finds_the_blocking_event_and_resumes(chromium, shop):
     endpoint = shop.acme.create(shop.hooks.url("/old"))
     delivery_ids = [shop.publish(sequence="a", on_dead="block").deliveries[0] for _ in range(3)]

@@ -11,6 +11,9 @@ OPTIONS: Final = {
     "name": Option(string, "Your product's name.", DEFAULT_NAME),
     "logo": Option(string, "URL, path or ``data:`` URL of a square logo.", default_text="the name's initial"),
     "color": Option(string, 'Your brand colour, such as ``"#0a7d55"``.', default_text="indigo"),
+    "color_scheme": Option(
+        string, "``light``, ``dark``, or ``auto`` to follow the visitor's browser.", default_text="light"
+    ),
     "login_url": Option(string, "Your page that creates a portal link. Signed-out visitors are redirected to it."),
     "back_url": Option(string, "Target of a link back to your product."),
     "embed_origins": Option(

@@ -111,6 +111,7 @@ class Portal:
             Host header. An ``https`` origin also marks the session cookie as ``Secure``.
         embed_origins: Origins of your pages that may show the portal in a frame, such as ``https://app.example.com``,
             or ``self`` for the portal's own origin. They must be on the portal's site. By default, no page may.
+        color_scheme: ``light``, ``dark``, or ``auto`` to follow the visitor's browser.
 
     Raises:
         ConfigError: An option is invalid.
@@ -128,14 +129,15 @@ class Portal:
         back_url: str | None = None,
         origin: str | None = None,
         embed_origins: Sequence[str] = (),
+        color_scheme: str = "light",
     ) -> None:
         self._app = app
-        self._brand = Brand(name, color, logo, back_url, login_url)
+        self._brand = Brand(name, color, logo, back_url, login_url, color_scheme)
         self._access = PortalAccess(app, resolve_tenant, origin)
         self._embedding = Embedding(embed_origins)
         folder = files("redrive.portal") / "static"
         self._assets = {
-            "portal.css": ("text/css", self._brand.palette.encode() + (folder / "portal.css").read_bytes()),
+            "portal.css": ("text/css", self._brand.stylesheet(folder).encode()),
             "portal.js": ("text/javascript", (folder / "portal.js").read_bytes()),
         }
         self._assets_version = sha256(b"".join(content for _, content in self._assets.values())).hexdigest()[:12]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from importlib.resources.abc import Traversable
 from typing import Final
 
 from redrive.domain.options import errors_at
@@ -16,6 +17,9 @@ _WHITE: Final = (255, 255, 255)
 _BLACK: Final = (0, 0, 0)
 _DARKEST_SURFACE: Final = (236, 238, 242)
 """No background on which portal.css puts a link is darker."""
+_LIGHTEST_DARK_SURFACE: Final = (44, 49, 61)
+"""No background on which dark.css puts a link is lighter."""
+_MIN_FILL_CONTRAST: Final = 3  # WCAG 2.2, success criterion 1.4.11
 _MIN_CONTRAST: Final = 4.5  # WCAG 2.2, success criterion 1.4.3
 _URL: Final = re.compile(r"(?P<origin>https?://[a-z0-9.-]+(:[0-9]+)?)([/?#]\S*)?|/(?![/\\])\S*", re.IGNORECASE)
 
@@ -29,12 +33,15 @@ class Brand:
     logo: str | None
     back_url: str | None
     login_url: str | None
+    color_scheme: str = "light"
 
     def __post_init__(self) -> None:
         with errors_at(kind=ConfigError):
             check_label(self.name, "name")
         if not isinstance(self.color, str) or not re.fullmatch(r"#([0-9a-fA-F]{3}){1,2}", self.color):
             raise ConfigError(f"color must be a hexadecimal colour, such as {DEFAULT_COLOR}", param="color")
+        if self.color_scheme not in ("light", "dark", "auto"):
+            raise ConfigError("color_scheme must be light, dark or auto", param="color_scheme")
         for param in ("logo", "back_url", "login_url"):
             if getattr(self, param) is None:
                 continue
@@ -52,13 +59,38 @@ class Brand:
     @property
     def palette(self) -> str:
         """CSS variables: the colour, a text colour for use on it, and a shade that is dark enough for links."""
-        digits = self.color[1:] if len(self.color) == 7 else "".join(digit * 2 for digit in self.color[1:])
-        color = link = tuple(bytes.fromhex(digits))
+        link = self._rgb
         while _contrast(link, _DARKEST_SURFACE) < _MIN_CONTRAST:
             link = tuple(channel * 19 // 20 for channel in link)
-        text = _WHITE if _contrast(color, _WHITE) >= _MIN_CONTRAST else _BLACK
-        variables = {"brand": color, "on-brand": text, "link": link}
-        return f":root {{ {' '.join(f'--{name}: #{bytes(rgb).hex()};' for name, rgb in variables.items())} }}\n"
+        return _variables(self._rgb, link)
+
+    def stylesheet(self, folder: Traversable) -> str:
+        """Combine the palette with the style sheets in ``folder`` that the colour scheme needs."""
+        light = self.palette + (folder / "portal.css").read_text("utf-8")
+        if self.color_scheme == "light":
+            return light
+        dark = _variables(_lighten(self._rgb, _MIN_FILL_CONTRAST), _lighten(self._rgb, _MIN_CONTRAST))
+        dark += (folder / "dark.css").read_text("utf-8")
+        media = "screen" if self.color_scheme == "dark" else "screen and (prefers-color-scheme: dark)"
+        return f"{light}@media {media} {{\n{dark}}}\n"
+
+    @property
+    def _rgb(self) -> _Rgb:
+        digits = self.color[1:] if len(self.color) == 7 else "".join(digit * 2 for digit in self.color[1:])
+        return tuple(bytes.fromhex(digits))
+
+
+def _lighten(color: _Rgb, contrast: float) -> _Rgb:
+    """Mix a colour with white until it has this contrast with every dark background."""
+    while _contrast(color, _LIGHTEST_DARK_SURFACE) < contrast:
+        color = tuple(255 - (255 - channel) * 19 // 20 for channel in color)
+    return color
+
+
+def _variables(fill: _Rgb, link: _Rgb) -> str:
+    text = _WHITE if _contrast(fill, _WHITE) >= _MIN_CONTRAST else _BLACK
+    variables = {"brand": fill, "on-brand": text, "link": link}
+    return f":root {{ {' '.join(f'--{name}: #{bytes(rgb).hex()};' for name, rgb in variables.items())} }}\n"
 
 
 def _contrast(first: _Rgb, second: _Rgb) -> float:
