@@ -155,7 +155,7 @@ def test_pasted_id_opens_its_object(rig: ConsoleRig, ops: TestClient) -> None:
         ("handler=mail", "handler:mail"),
         ("status:dead", "state:dead"),
         ("category:http5xx", "category:http_5xx"),
-        ("order:17", "quotes"),
+        ("customer:17", "quotes"),
         ("since:yesterday", "since:3h"),
         ("-handler:mail", ""),
         ("tenant:zoe", "tenant:acme"),

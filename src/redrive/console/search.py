@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from redrive.console import filters
 from redrive.console.request_context import UserContext
-from redrive.console.search_syntax import SearchKey, Term, find_key, quote_value, split_terms, suggest_key
+from redrive.console.search_syntax import MAX_LENGTH, SearchKey, Term, find_key, quote_value, split_terms, suggest_key
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import is_id
 from redrive.errors import InvalidInput, NotFound, RedriveError
@@ -82,6 +82,8 @@ class Search:
     """Parameters that have no chip and survive a search, such as the selected tab."""
     infers_keys: bool = False
     """Whether a bare word such as ``KeyError`` or a handler's name becomes the corresponding filter."""
+    is_known_text: Callable[[UserContext, str], bool] | None = None
+    """On a page that finds idempotency keys, a check for one. A key can look like filters, or like a mistake."""
 
     def handles(self, page: Page) -> Page:
         """Wrap a view so that it redirects a ``search`` parameter to the equivalent filter parameters.
@@ -96,7 +98,7 @@ class Search:
             if visit.stands is not None:
                 return page(visit)
             try:
-                return page(visit) if text is None else self._redirect(visit, list(split_terms(text)))
+                return page(visit) if text is None else self._search(visit, text)
             except (InvalidInput, NotFound) as exc:
                 if (
                     text is None and exc.param not in self.params(visit).keys() - self.extra_params
@@ -143,6 +145,30 @@ class Search:
             },
         )
 
+    def _search(self, visit: UserContext, text: str) -> Response:
+        """Redirect to the results of a typed search."""
+        whole = text.strip()
+        if self.is_known_text and self._may_be_misread(visit, whole) and self.is_known_text(visit, whole):
+            return visit.redirect(_page_path(visit), **self.params(visit) | {TEXT_PARAM: whole})
+        return self._redirect(visit, list(split_terms(text)))
+
+    def _may_be_misread(self, visit: UserContext, text: str) -> bool:
+        """Return whether the text could be one idempotency key, which :meth:`_redirect` would reject or take apart."""
+        if len(text) > MAX_LENGTH or not text.isprintable():
+            return False
+        try:
+            terms = list(split_terms(text))
+            keys = [self._key_of(visit, term) for term in terms]
+            for term, key in zip(terms, keys, strict=True):
+                if term.key and key:
+                    self._encode(visit, key, term)
+        except InvalidInput:
+            return not is_id(text)
+        if len(terms) == 1:  # keys such as 1001, evt_1Nx4 and tenant:7:welcome also read as filters
+            return keys[0] is not None and (text.isdecimal() or text.startswith("evt_") or ":" in terms[0].value)
+        has_filter = any(term.key and key for term, key in zip(terms, keys, strict=True))
+        return not has_filter and (any(keys) or text != " ".join(term.value for term in terms))
+
     def _redirect(self, visit: UserContext, terms: Sequence[Term]) -> Response:
         """Redirect to the object with a pasted ID, or to this page with the terms added to its filters."""
         if len(terms) == 1 and (object_id := _pasted_id(terms[0])):
@@ -154,7 +180,7 @@ class Search:
         for term in terms:
             key = self._key_of(visit, term)
             if key is None:
-                words.append(term.value)
+                words.append(term.source if term.key else term.value)
                 continue
             value = self._encode(visit, key, term)
             if key.param in term_by_param and params[key.param] != value:
@@ -176,6 +202,8 @@ class Search:
         if term.key[0] in "-!":
             raise term.error("filters cannot be negated", "search for the value that you want instead")
         suggestion = suggest_key(term.key, self.keys)
+        if suggestion is None and self.is_known_text:
+            return None
         hints = [f"did you mean {suggestion}:{quote_value(term.value)}?"] if suggestion else []
         if term.key.lower() == "task" and find_key("scope", self.keys):
             hints.append(f"For a Celery or BullMQ task, use scope:{quote_value(term.value)}.")

@@ -21,6 +21,8 @@ _QUOTED: Final = re.compile(r"""(?:"((?:[^"\\]|\\.)*)"|“([^”]*)”|'([^']*)'
 """A quoted value. Phone keyboards type curly quotes."""
 _QUOTES: Final = ('"', "“", "'")
 _UNQUOTED: Final = re.compile(r"\S*")
+_WORD: Final = re.compile(r"\[.*?\](?=\s|$)|\S*")
+"""A bare word, or a JSON array, which may contain spaces."""
 _BOOLEANS: Final = {"yes": "1", "true": "1", "1": "1", "no": "0", "false": "0", "0": "0"}
 _AGES: Final = ("15m", "1h", "3h", "24h", "7d")
 _MAX_CHOICES_IN_HINT: Final = 10
@@ -146,7 +148,7 @@ def split_terms(text: str) -> Iterator[Term]:
         key = _KEY.match(text)
         start = key.end() if key else 0
         is_quoted = text.startswith(_QUOTES, start)
-        match = (_QUOTED if is_quoted else _UNQUOTED).match(text, start)
+        match = (_QUOTED if is_quoted else _UNQUOTED if key else _WORD).match(text, start)
         if match is None:
             raise Term(text, None, "", True).error("a quote is not closed", "end the value with a quote and a space")
         value = match[match.lastindex or 0]

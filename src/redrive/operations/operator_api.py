@@ -12,10 +12,11 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key, delivery_id, event_id, from_text, look_alikes, to_text
+from redrive.domain.identity import Key, delivery_id, event_id, from_text, is_id, look_alikes, to_text
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import Policy
 from redrive.domain.results import JobProgress
+from redrive.domain.typed_keys import candidate_keys
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
@@ -145,16 +146,16 @@ class Operations:
     ) -> Sequence[DeliveryView]:
         """Find deliveries by idempotency key or event ID.
 
-        The lookup derives candidate IDs, so it is fast on a ledger of any size. For jobs, it covers at least the first
-        1,000 tenants and the handlers of the newest workers and deliveries.
+        The lookup derives candidate IDs, so it is fast on a ledger of any size. For jobs, it tries at most 20,000
+        combinations of a tenant, a form of the key and a handler of the newest workers and deliveries.
 
         Args:
             text: A job's key, the ID that an event was published with, an ``evt_`` ID, or the task, job or message ID
-                of an imported message.
+                of an imported message. Write a key with several parts as ``receipt/1001`` or ``["receipt", 1001]``.
             tenants: Tenants to search. None searches all of the actor's tenants.
             actor: User whose permissions apply.
         """
-        keys = [text, *look_alikes(text)]
+        keys = candidate_keys(text)
         allowed_tenants = (
             tenants_of(actor) if tenants is None else [lookup.resolve_owner(actor, tenant) for tenant in tenants]
         )
@@ -168,7 +169,7 @@ class Operations:
                 search_tenants = gate_names.list_tenants(tx)
             tenant_keys = [(tenant, key) for tenant in search_tenants for key in keys]
             event_ids = [event_id(*tenant_key) for tenant_key in tenant_keys]
-            if text.lower().startswith("evt_"):
+            if text.lower().startswith("evt_") and is_id(text.lower()):
                 event_ids = [from_text("evt", text)]
             job_ids = islice(
                 (delivery_id(handler, *tenant_key) for tenant_key in tenant_keys for handler in handlers),

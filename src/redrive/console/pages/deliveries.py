@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -13,12 +14,15 @@ from starlette.responses import RedirectResponse, Response
 from redrive.console import filters
 from redrive.console.arguments import load_arguments
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
-from redrive.console.key_search import find_by_key
+from redrive.console.key_search import is_known_key, other_tenants_with_key, search_key
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import WEBHOOK, executor_of
+from redrive.domain.identity import is_id
+from redrive.domain.typed_keys import stored_text
+from redrive.domain.units import DAY
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
@@ -69,6 +73,7 @@ _COUNTABLE_FILTERS: Final = frozenset({"tenant", "destination", "handler"})
 """Filters for which unfinished deliveries can be counted cheaply."""
 _MAX_NAMESAKES: Final = 20
 """Maximum number of destinations listed when several tenants use the searched name."""
+_EVENT_TYPE: Final = re.compile(r"[\w*-]+(\.[\w*-]+)+")
 SEARCH: Final = Search(
     "Deliveries",
     "deliveries",
@@ -80,6 +85,7 @@ SEARCH: Final = Search(
     text_help="a handler, tenant, destination, idempotency key, event ID or event type",
     extra_params=("state",),
     infers_keys=True,
+    is_known_text=is_known_key,
 )
 _DEAD_TAB_SEARCH: Final = replace(SEARCH, keys=(SEARCH.keys[0], *DEAD_LETTER_KEYS))
 """The same search, with help that says that ``since`` and ``until`` refer to the time of dead-lettering."""
@@ -136,6 +142,8 @@ class TextSearchResult(NamedTuple):
     """Destinations with the searched name, as (display name, URL)."""
     elsewhere: int
     """Number of matches in other tabs, if the current tab has none."""
+    next: str | None = None
+    """The cursor from which to continue, if older deliveries were not searched."""
 
 
 @SEARCH.handles
@@ -159,11 +167,11 @@ def search(visit: UserContext) -> Response:
         )
         counts = _count_by_state(visit, query)
     else:
-        search_result = _text_search(visit, search_text, state)
+        search_result = _text_search(visit, search_text, state, after)
         if isinstance(search_result, Response):
             return search_result
-        rows, destination_matches, other_tab_count = search_result
-        next_cursor, counts, query["q"] = None, {}, search_text
+        rows, destination_matches, other_tab_count, next_cursor = search_result
+        counts, query["q"] = {}, search_text
         if other_tab_count:
             relaxed_filters = [FilterSuggestion("state", "", "all", query, Count(other_tab_count))]
     return visit.page(
@@ -176,6 +184,7 @@ def search(visit: UserContext) -> Response:
         actions=_ACTIONS.get(state, {}),
         results=_result_messages(visit),
         next=next_cursor,
+        continued=after is not None,
         states=STATES,
         chosen=state,
         counts=counts,
@@ -183,6 +192,7 @@ def search(visit: UserContext) -> Response:
         timed=bool({"since", "until"} & query.keys()),
         query=query,
         q=search_text,
+        other_tenants=other_tenants_with_key(visit, search_text) if search_text else (),
         held=[row.id for row in rows if row.hold == "operator"],
         # Whether to offer "Pause all matching".
         loose=bool(query)
@@ -221,7 +231,7 @@ def _result_messages(visit: UserContext) -> list[str]:
     ]
 
 
-def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearchResult | Response:
+def _text_search(visit: UserContext, search_text: str, state: str, after: str | None) -> TextSearchResult | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
     if (kind := ID_PAGES.get(search_text[:3].lower()) if search_text[3:4] == "_" else None) is not None:
         return visit.redirect(f"/{kind}/{search_text}")
@@ -230,22 +240,38 @@ def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearch
         return RedirectResponse(destination_matches[0][1], 303)
     if len(destination_matches) > _MAX_NAMESAKES:  # a common name, which is not worth a slow search for keys
         return TextSearchResult([], destination_matches, 0)
-    key_matches = find_by_key(visit, search_text)
-    if key_matches is None:
+    may_be_event_type = not destination_matches and after is None and _EVENT_TYPE.fullmatch(search_text)
+    if may_be_event_type and _has_recent_events(visit, search_text):
+        return _redirect_to_event_type(visit, search_text)
+    page = search_key(visit, search_text, after)
+    if page is None:
         return visit.page("key-search.html", "deliveries", "Deliveries", state="searching", q=search_text)
-    if not key_matches and not destination_matches and "." in search_text:  # looks like an event type
-        # Default to the last day, because this search scans all deliveries.
-        query = {**filters.filter_params(visit), "event": search_text, "since": visit.param("since") or "24h"}
-        return visit.redirect("/deliveries", **query, state=visit.param("state"))
-    query = filters.filter_params(visit)
-    if key_matches and query.keys() - {"tenant"} and not search_text.lower().startswith("evt_"):
-        # The lookup by key applies no other filters, so continue as a filtered list.
-        name = "event_id" if any(delivery.event_key for delivery in key_matches) else "key"
-        if len(tenants := {delivery.tenant for delivery in key_matches}) == 1:
+    key_matches, query = page.items, filters.filter_params(visit)
+    if may_be_event_type and not (key_matches or page.next or other_tenants_with_key(visit, search_text)):
+        return _redirect_to_event_type(visit, search_text)
+    if key_matches and query.keys() - {"tenant"} and not is_id(search_text.lower()):
+        # The search by key applies no other filters, so continue as a filtered list.
+        name = "event_id" if all(delivery.event_key for delivery in key_matches) else "key"
+        tenants = {delivery.tenant for delivery in key_matches}
+        if len(tenants) == 1 and (page.next is None or name == "event_id"):
             query["tenant"] = tenants.pop()  # makes the search indexed
-        return visit.redirect("/deliveries", **{**query, name: search_text}, state=visit.param("state"))
+        return visit.redirect("/deliveries", **{**query, name: stored_text(search_text)}, state=visit.param("state"))
     rows = [_delivery_row(visit, delivery) for delivery in key_matches if _in_tab(visit, delivery, state)]
-    return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches))
+    cursor = visit.app.operations.cursor(page.next)
+    return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches), cursor)
+
+
+def _has_recent_events(visit: UserContext, event_type: str) -> bool:
+    with contextlib.suppress(InvalidInput):  # a key need not be a valid event type
+        recent = DeliveryFilter(event_type=event_type, tenant=visit.tenant, since=visit.now - DAY)
+        return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(recent, after=None, limit=1).items)
+    return False
+
+
+def _redirect_to_event_type(visit: UserContext, event_type: str) -> Response:
+    """List an event type's deliveries, by default of the last day, because this search scans all deliveries."""
+    query = {**filters.filter_params(visit), "event": event_type, "since": visit.param("since") or "24h"}
+    return visit.redirect("/deliveries", **query, state=visit.param("state"))
 
 
 def hold(visit: UserContext) -> Response:

@@ -1,0 +1,40 @@
+"""The idempotency keys that a person may mean by the text of a search."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+
+from redrive.domain.identity import Key, encode_key, key_text, look_alikes
+from redrive.errors import InvalidInput
+
+
+def candidate_keys(text: str) -> list[Key]:
+    """Return the text as a string, as a number or UUID, and as the parts of ``a/1`` or ``["a", 1]``."""
+    keys: list[Key] = [text, *look_alikes(text)]
+    if parts := _json_parts(text):
+        keys.append(parts)
+    elif "/" in text:
+        parts = tuple(text.split("/"))
+        keys += [parts, *look_alikes(parts)]
+    return list(filter(_is_valid, keys))
+
+
+def stored_text(text: str) -> str:
+    """Return the form in which the ledger stores and displays the key."""
+    return key_text(_json_parts(text) or text)
+
+
+def _json_parts(text: str) -> Key:
+    with suppress(ValueError, RecursionError):
+        if text.startswith("[") and _is_valid(parts := tuple(json.loads(text))):
+            return parts
+    return None
+
+
+def _is_valid(key: Key) -> bool:
+    try:
+        encode_key(key)
+    except InvalidInput:
+        return False
+    return True

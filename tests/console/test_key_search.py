@@ -1,0 +1,76 @@
+"""The console's search for an idempotency key or event ID, as it was typed."""
+
+import re
+
+import pytest
+from tests.support.console_forms import link
+from tests.support.console_rig import console_rig
+
+from redrive import Policy
+from redrive.app import JobSpec
+from redrive.domain.actor import Role
+
+pytestmark = pytest.mark.slow
+
+STRINGS = ("welcome:917", "customer:5", "tenant:7:welcome", "mail  dead 7", "evt_1Nx4", "ann@example.com", "/")
+KEYS = {"welcome/917": ("welcome", 917), "1001": 1001, '["receipt",1001]': ("receipt", 1001), '["a", "b"]': ("a", "b")}
+
+
+@pytest.fixture
+def rig(url):
+    with console_rig(url) as rig:
+        yield rig
+
+
+def enqueue(rig, key, tenant="acme"):
+    spec = JobSpec("mail", {}, key=key, tenant=tenant, policy=Policy())
+    return rig.app.enqueue_many([spec], allow_unknown=True)[0].delivery_id
+
+
+def finished(client, url, **params):
+    response = client.get(url, params=params or None)
+    while "aria-busy" in response.text:
+        response = client.get(response.url)
+    return response.text
+
+
+def listed(page):
+    return set(re.findall(r'href="/deliveries/(dlv_\w+)', page))
+
+
+@pytest.mark.parametrize("method", ["lookup", "scan"])
+def test_jobs_and_events_are_found_by_the_typed_key(rig, monkeypatch, method):
+    rig.destination("crm", "zoe")
+    expected = {
+        text: {enqueue(rig, key), *rig.app.publish("order.paid", {}, event_id=key, tenant="zoe").deliveries}
+        for text, key in (KEYS | {text: text for text in STRINGS}).items()
+    }
+    enqueue(rig, "other", tenant="1001")
+    if method == "lookup":
+        monkeypatch.setattr("redrive.console.key_search._SCAN_ROWS", 1)
+    else:
+        monkeypatch.setattr(type(rig.app.operations), "find_by_key", lambda *args, **kwargs: [])
+    ops = rig.browser()
+    assert {text: listed(finished(ops, "/deliveries", search=text)) for text in expected} == expected
+
+
+def test_partial_search_can_be_continued_and_stays_within_the_users_tenants(rig, monkeypatch):
+    jobs = {tenant: enqueue(rig, "old", tenant) for tenant in ("zoe", "acme")}
+    for key in range(4):
+        enqueue(rig, key)
+    monkeypatch.setattr("redrive.operations.operator_api._MAX_CANDIDATE_IDS", 0)
+    monkeypatch.setattr("redrive.console.key_search._SCAN_ROWS", 2)
+    assert listed(finished(rig.browser(), "/deliveries", search="old")) == set(jobs.values())
+    monkeypatch.setattr("redrive.console.key_search._SCAN_LIMIT_S", 0)
+    user = rig.browser("own", Role.VIEWER, ["acme"])
+    page = finished(user, "/deliveries", search="old")
+    assert not listed(page)
+    assert listed(finished(user, link(page, "Search older deliveries"))) == {jobs["acme"]}
+
+
+def test_user_of_several_tenants_is_led_to_the_one_with_the_key(rig):
+    jobs = {tenant: enqueue(rig, ("welcome", 917), tenant) for tenant in ("zoe", "zenith")}
+    user = rig.browser("own", Role.VIEWER, ["acme", "zoe"])
+    page = finished(user, "/deliveries", search="welcome/917")
+    assert "zenith" not in page
+    assert listed(finished(user, link(page.partition("other tenants")[2], "zoe"))) == {jobs["zoe"]}
