@@ -1,43 +1,22 @@
 import { readFileSync } from 'node:fs'
+import { createHandler, once } from '@redrive/node'
 import express from 'express'
 import pg from 'pg'
-import { Webhook } from 'standardwebhooks'
 
-const webhook = new Webhook(readFileSync('jobs.secret', 'utf8').trim())
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL }).on('error', console.error)
+const { DATABASE_URL, JOBS_SECRET, HOST = '127.0.0.1', PORT = 3000 } = process.env
+const pool = new pg.Pool({ connectionString: DATABASE_URL }).on('error', (error) => console.error(error.message))
 await pool.query(`
   CREATE TABLE IF NOT EXISTS orders (id bigint PRIMARY KEY, receipt text);
-  CREATE TABLE IF NOT EXISTS sessions (id text PRIMARY KEY, expires_at timestamptz NOT NULL);
-  CREATE TABLE IF NOT EXISTS handled (id text PRIMARY KEY)`)
+  CREATE TABLE IF NOT EXISTS redrive_handled (id text PRIMARY KEY, handled_at timestamptz NOT NULL DEFAULT now())`)
 
-const jobs = {
-  'jobs.receipt': (db, { order }) =>
-    db.query('UPDATE orders SET receipt = $1 WHERE id = $2', [readFileSync('receipt.txt', 'utf8'), order]),
-  'jobs.cleanup': (db, { due }) => db.query('DELETE FROM sessions WHERE expires_at < $1', [due]),
-  'redrive.test': () => {}, // sent by `redrive destination test`
-}
-
-const app = express()
-app.post('/jobs', express.raw({ type: '*/*', limit: '2mb' }), async (request, response) => {
-  let job // { type, version, tenant, data }
-  try {
-    job = webhook.verify(request.body, request.headers)
-  } catch {
-    return response.sendStatus(401)
-  }
-  const db = await pool.connect()
-  try {
-    await db.query('BEGIN')
-    const { rowCount } = await db.query(
-      'INSERT INTO handled VALUES ($1) ON CONFLICT DO NOTHING', [request.get('webhook-id')])
-    if (rowCount) await jobs[job.type](db, job.data, job.tenant)
-    await db.query('COMMIT')
-    response.sendStatus(204)
-  } catch (error) {
-    await db.query('ROLLBACK')
-    throw error // Express responds with 500, so redrive retries
-  } finally {
-    db.release()
-  }
+const handler = createHandler({
+  secret: JOBS_SECRET,
+  jobs: {
+    'jobs.receipt': once(pool, async (job, db) => {
+      const receipt = readFileSync('receipt.txt', 'utf8')
+      await db.query('UPDATE orders SET receipt = $1 WHERE id = $2', [receipt, job.data.order])
+    }),
+    'jobs.cleanup': () => pool.query("DELETE FROM redrive_handled WHERE handled_at < now() - interval '1 year'"),
+  },
 })
-app.listen(3000, '127.0.0.1')
+express().post('/jobs', handler.express).listen(PORT, HOST) // mount it before express.json()

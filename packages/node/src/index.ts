@@ -1,0 +1,7 @@
+export type { Connection } from './database.js'
+export { createHandler, type Handler, type HandlerOptions } from './handler.js'
+export type { DestinationDisabled, EndpointHealth, HealthEvents, Job, JobFunctions, JobRequest } from './job.js'
+export { once, type OnceOptions } from './once.js'
+export { DelayedError, PermanentError } from './outcome.js'
+export { PublishError, Publisher } from './publisher.js'
+export type { Cancellation, CancelOptions, Key, Publication, PublisherOptions, PublishOptions } from './publisher.js'

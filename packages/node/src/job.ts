@@ -1,0 +1,48 @@
+/** The JSON body of redrive's request to a service. */
+export type JobRequest<Data = unknown> = { type: string; version: number | null; tenant: string } & (
+  | { data: Data }
+  | { content_type: string; data_base64: string }
+)
+
+/** A job whose signature has been verified. */
+export interface Job<Data = unknown> {
+  /** The delivery ID, which is the same on every retry. */
+  id: string
+  type: string
+  version: number | null
+  tenant: string
+  /** The parsed payload, or its bytes if its content type is not JSON. */
+  data: Data
+}
+
+/** A function for each type in `Jobs`, which maps job types to payloads. */
+export type JobFunctions<Jobs> = { [Type in keyof Jobs]: (job: Job<Jobs[Type]>) => unknown }
+
+/** A change in the health of a customer's endpoint. */
+export interface EndpointHealth<Status = 'failing' | 'recovered' | 'disabled'> {
+  status: Status
+  tenant: string
+  endpoint_id: string
+  url: string
+  /** Why the endpoint gets no deliveries, such as `gone`, `failing` or `blocked`. */
+  reason: string | null
+  /** An ISO 8601 timestamp. */
+  failing_since: string | null
+}
+
+export interface DestinationDisabled {
+  destination_id: string
+  destination: string
+  tenant: string
+  /** An ISO 8601 timestamp. */
+  disabled_at: string
+  reason: string
+}
+
+/** The events that redrive itself publishes. */
+export interface HealthEvents {
+  'redrive.endpoint.failing': EndpointHealth<'failing'>
+  'redrive.endpoint.recovered': EndpointHealth<'recovered'>
+  'redrive.endpoint.disabled': EndpointHealth<'disabled'>
+  'redrive.destination.disabled': DestinationDisabled
+}

@@ -1,0 +1,54 @@
+import { type Connection, type Pool, queryRow, quoteIdentifier, transaction } from './database.js'
+import type { Job } from './job.js'
+import { AlreadyRunningError, PermanentError } from './outcome.js'
+
+const DUPLICATE_DELAY_MS = 30_000
+
+// The lock and the setting end with the transaction, so both are safe behind a transaction pooler.
+const LOCK = `SELECT set_config('redrive.job_id', $1::text, true)
+  WHERE pg_try_advisory_xact_lock(hashtextextended($1::text, 0))`
+
+export interface OnceOptions {
+  /** The table of finished jobs' IDs, as `table` or `schema.table` (default `redrive_handled`). */
+  table?: string | undefined
+}
+
+/**
+ * Run a job in a transaction that also stores its ID, so that its changes through `db` commit once.
+ *
+ * Create the table in a migration:
+ * `CREATE TABLE redrive_handled (id text PRIMARY KEY, handled_at timestamptz NOT NULL DEFAULT now())`
+ */
+export function once<Data, Db extends Connection>(
+  pool: Pool<Db>,
+  run: (job: Job<Data>, db: Db) => unknown,
+  options: OnceOptions = {},
+): (job: Job<Data>) => Promise<void> {
+  const table = (options.table ?? 'redrive_handled').split('.').map(quoteIdentifier).join('.')
+  const find = `SELECT id FROM ${table} WHERE id = $1::text`
+  const record = `INSERT INTO ${table} (id) SELECT $1::text
+    WHERE current_setting('redrive.job_id', true) = $1::text RETURNING id`
+  const running = new Set<string>() // Refuses a duplicate even if the pool has no free connection.
+
+  return async (job) => {
+    const { id } = job
+    if (running.has(id)) throw new AlreadyRunningError(DUPLICATE_DELAY_MS)
+    running.add(id)
+    try {
+      await transaction(pool, async (db) => {
+        if (!(await queryRow(db, LOCK, [id]))) throw new AlreadyRunningError(DUPLICATE_DELAY_MS)
+        if (await queryRow(db, find, [id])) return
+        await run(job, db)
+        // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
+        if (!(await queryRow(db, record, [id]))) {
+          throw new PermanentError(
+            `${job.type} ended the transaction that once() began, so its changes may have committed. ` +
+              'Replace its COMMIT or ROLLBACK with a savepoint',
+          )
+        }
+      })
+    } finally {
+      running.delete(id)
+    }
+  }
+}
