@@ -1,7 +1,6 @@
 """Customers' endpoints have their own address rules, and cannot call an internal destination."""
 
 import asyncio
-import shutil
 import socket
 import sys
 from dataclasses import replace
@@ -27,7 +26,7 @@ from redrive.webhooks.sender import Sender, dial, resolver
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-addresses")]
 
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
-NODE_SETTINGS = Path(__file__).parents[2] / "examples/node/redrive.toml"
+PRIVATE_SETTINGS = 'allow_http = true\nallowed_private = ["127.0.0.1/32"]\nallowed_ports = [3000]\n'
 PUBLIC = "93.184.216.34"
 RANGES = ["127.0.0.0/8", "::1/128", "::ffff:0:0/96", "10.0.0.0/8"]
 
@@ -70,9 +69,9 @@ def refusal(call, *arguments, **options):
     return caught.value.message, caught.value.hint
 
 
-def test_node_guide_allows_public_endpoints_and_refuses_private_ones(saas, dialled, tmp_path, monkeypatch):
+def test_own_rules_allow_public_endpoints_and_refuse_private_ones(saas, dialled, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    shutil.copy(NODE_SETTINGS, tmp_path)
+    Path("redrive.toml").write_text(PRIVATE_SETTINGS + "endpoint_allowed_private = []")
     settings, private_url = load(environ={}), "http://127.0.0.1:3000/admin"
     saas.app.address_policy = settings.addresses()
     earlier = saas.acme.create(private_url)
@@ -177,7 +176,7 @@ def test_private_endpoint_waits_while_the_internal_host_does_not_resolve(saas, n
 def test_check_warns_unless_endpoints_have_their_own_rules(saas, tmp_path, monkeypatch, source):
     add_service(saas, saas.hooks.url("/jobs"))
     monkeypatch.chdir(tmp_path)
-    Path("redrive.toml").write_text(NODE_SETTINGS.read_text().replace("endpoint_allowed_private = []", ""))
+    Path("redrive.toml").write_text(PRIVATE_SETTINGS)
     if source == "environment":
         monkeypatch.setenv("REDRIVE_ENDPOINT_ALLOWED_PORTS", "443")
     elif source == "application":

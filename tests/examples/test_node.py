@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import re
@@ -10,7 +9,6 @@ import shlex
 import shutil
 import socket
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -20,6 +18,7 @@ import httpx2
 import psycopg
 import pytest
 from tests.support.cli_rig import ok, spawn, until, wait_for_exit
+from tests.support.node_package import TSC, link_node_modules, run_program
 from tests.support.services.needs import required
 from tests.support.services.process import free_port
 from tests.support.wording import mentions
@@ -30,33 +29,16 @@ from redrive.receiver import sign
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "node"
-INSTALL_S, RUN_S = 300, 120
+RUN_S = 120
 PAGE = (ROOT / "docs/start/node.md").read_text()
 PAGE_FILES = ("redrive.toml", "server.mjs", "order.mjs")
 
 
-@pytest.fixture(scope="module")
-def example() -> Path:
-    """The example with its package, in a folder that later runs find again. A missing Node.js fails."""
-    npm, manifests = required("npm"), [EXAMPLE / "package.json", EXAMPLE / "package-lock.json"]
-    digest = hashlib.sha256(b"".join(file.read_bytes() for file in manifests))
-    folder = ROOT / "build" / f"node-example-{digest.hexdigest()[:12]}"
-    if not folder.exists():
-        folder.parent.mkdir(exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=folder.parent) as temporary:
-            staging = Path(temporary) / "made"
-            staging.mkdir()
-            for file in manifests:
-                shutil.copy(file, staging)
-            command = [str(npm), "ci", "--no-audit", "--no-fund", "--ignore-scripts"]
-            process = subprocess.run(
-                command, cwd=staging, capture_output=True, text=True, timeout=INSTALL_S, check=False
-            )
-            assert process.returncode == 0, process.stderr[-2000:]
-            if not folder.exists():  # another run may have been quicker
-                staging.rename(folder)
-    shutil.copy(EXAMPLE / "enqueue.mjs", folder)
-    return folder
+@pytest.fixture
+def example(tmp_path: Path) -> Path:
+    link_node_modules(tmp_path)
+    shutil.copy(EXAMPLE / "enqueue.mjs", tmp_path)
+    return tmp_path
 
 
 def run(
@@ -160,11 +142,12 @@ class Guide:
     @contextmanager
     def running(self) -> Iterator[psycopg.Connection[Any]]:
         """Set up the ledger, and run the service and a worker."""
-        self.execute(self.setup[1:])
-        serve, up = self.start
+        self.execute(self.setup[3:])
+        serve, up = (line.removesuffix("&") for line in self.start)
         with ExitStack() as stack, psycopg.connect(self.database, autocommit=True) as conn:
             stack.callback(stack.enter_context(subprocess.Popen(serve.split())).terminate)
-            worker = spawn(*up.split()[1:], cwd=Path.cwd(), REDRIVE_LEDGER=self.database, REDRIVE_CONSOLE="127.0.0.1:0")
+            variables = {name: os.environ[name] for name in ("REDRIVE_LEDGER", "JOBS_URL", "JOBS_SECRET")}
+            worker = spawn(*up.split()[1:], cwd=Path.cwd(), REDRIVE_CONSOLE="127.0.0.1:0", **variables)
             stack.callback(wait_for_exit, worker)
             stack.callback(worker.terminate)
             until(lambda: is_listening(self.port))
@@ -172,42 +155,48 @@ class Guide:
 
 
 @pytest.fixture
-def guide(example: Path, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Guide:
-    (tmp_path / "node_modules").symlink_to(example / "node_modules")
-    monkeypatch.chdir(tmp_path)
+def guide(example: Path, database: str, monkeypatch: pytest.MonkeyPatch) -> Guide:
+    monkeypatch.chdir(example)
+    for variable in ("HOST", "PORT"):
+        monkeypatch.delenv(variable, raising=False)
     for variable in ("DATABASE_URL", "REDRIVE_LEDGER"):
         monkeypatch.setenv(variable, database)
-    return Guide(database)
+    guide = Guide(database)
+    for assignment in guide.execute([guide.setup[2].replace("export", "echo")])[0].split():
+        monkeypatch.setenv(*assignment.split("=", 1))
+    return guide
 
 
 @pytest.mark.slow
 def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call(guide: Guide) -> None:
-    packages = {package.partition("@")[0] for package in guide.setup[0].split()[2:]}
+    packages = {"@redrive/node" if name.endswith(".tgz") else name for name in guide.setup[1].split()[2:]}
     assert packages == json.loads((EXAMPLE / "package.json").read_text())["dependencies"].keys()
     with guide.running() as conn:
         assert guide.execute(guide.publish) == ["created\n", "duplicate\n"]
         until(lambda: conn.execute("TABLE redrive.attempt").rowcount == 2)  # the next retry is at least 10 s away
-        assert "500" in guide.execute(guide.recover)[0]
+        assert mentions(guide.execute(guide.recover)[0], "ENOENT", "server.mjs")
         until(lambda: conn.execute("TABLE orders").fetchall() == [(1001, "Thank you\n")])
 
-        ((delivery_id,),) = conn.execute("TABLE handled")
+        ((delivery_id,),) = conn.execute("SELECT id FROM redrive_handled")
         Path("receipt.txt").unlink()  # running the job again would fail
         body = '{"type":"jobs.receipt","version":null,"tenant":"acme","data":{"order":1001}}'
-        headers = sign(Path("jobs.secret").read_text(), body, message_id=delivery_id)
+        headers = sign(os.environ["JOBS_SECRET"], body, message_id=delivery_id)
         options: dict[str, Any] = {"headers": headers | {"content-type": "application/json"}, "trust_env": False}
         with httpx2.Client(base_url=f"http://127.0.0.1:{guide.port}", timeout=60, **options) as client:
             contents = (body, body.replace("acme", "evil"))
             assert [client.post("/jobs", content=content).status_code for content in contents] == [204, 401]
 
-        (move,) = re.findall(r"```sql\n(.*?)```", PAGE, re.DOTALL)
-        conn.execute(move.splitlines()[1].replace("1001, 2]", "1001, 1]"))
-        conn.execute(move)
+        (move,) = re.findall(r"```ts\n(.*?)```", PAGE, re.DOTALL)
+        Path("move.mts").write_text(move)
+        run_program(Path.cwd(), "Node.js", TSC, "--noCheck", "--noResolve", "--module", "node16", "move.mts")
+        conn.execute("""SELECT redrive.publish('jobs.receipt', '{}', '["reminder", 1001, 1]', 'acme', delay => '1d')""")
+        guide.execute(["node move.mjs"])
         reminders = "SELECT disposition FROM redrive.delivery_state ORDER BY seq OFFSET 1"
         assert conn.execute(reminders).fetchall() == [(Disposition.CANCELLED,), (Disposition.WAITING,)]
 
-        conn.execute("INSERT INTO sessions VALUES ('expired', '-infinity'), ('live', 'infinity')")
+        conn.execute("INSERT INTO redrive_handled VALUES ('expired', '-infinity')")
         guide.execute([*guide.schedule, "redrive destination test jobs"])
-        until(lambda: conn.execute("SELECT id FROM sessions").fetchall() == [("live",)])
+        until(lambda: conn.execute("SELECT id FROM redrive_handled").fetchall() == [(delivery_id,)])
 
 
 @pytest.mark.slow
@@ -215,12 +204,12 @@ def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call
 def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
     guide: Guide, count: int, seconds: float
 ) -> None:
-    slow_job = f"""'jobs.slow': async (db) => {{
+    slow_job = f"""'jobs.slow': once(pool, async (job, db) => {{
       if (pool.waitingCount) throw new Error('a request is waiting for a connection')
       await db.query('SELECT pg_sleep({seconds})')
-    }},"""
+    }}),"""
     server = Path("server.mjs")
-    server.write_text(server.read_text().replace("const jobs = {", "const jobs = {" + slow_job))
+    server.write_text(server.read_text().replace("jobs: {", "jobs: {" + slow_job))
     items = [{"event_type": "jobs.slow", "payload": {}, "event_id": n, "tenant": f"t{n % 7}"} for n in range(count)]
     with guide.running() as conn:
         conn.execute("SELECT redrive.publish_many(%s)", [json.dumps(items)])
@@ -228,4 +217,4 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
         assert conn.execute("SELECT outcome, count(*) FROM redrive.attempt GROUP BY 1").fetchall() == [
             ("delivered", count)
         ]
-        assert conn.execute("TABLE handled").rowcount == count
+        assert conn.execute("TABLE redrive_handled").rowcount == count

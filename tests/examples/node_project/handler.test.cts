@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, connect } from 'node:net'
+import { after, before, describe, test } from 'node:test'
+import { createHandler, DelayedError, type Job, PermanentError } from '@redrive/node'
+import express from 'express'
+import { Webhook } from 'standardwebhooks'
+
+const secret = (letter: string) => `whsec_${letter.repeat(32)}`
+const envelope = { type: 'run', version: 2, tenant: 'acme', data: { name: 'Zoë' } }
+let run: (job: Job) => unknown
+let reported: unknown
+const handler = createHandler({
+  secret: [secret('a'), undefined, secret('b')],
+  jobs: { run: (job) => run(job) },
+  onError: (error) => (reported = error),
+})
+const server = express()
+  .post('/plain', handler.express)
+  .post('/raw', express.raw({ type: '*/*', limit: '9mb' }), handler.express)
+  .post('/kept', express.json({ limit: '9mb', verify: (request, _, rawBody) => Object.assign(request, { rawBody }) }), handler.express)
+  .post('/parsed', express.json(), handler.express)
+  .listen(0, '127.0.0.1')
+const port = () => (server.address() as AddressInfo).port
+
+function signed(route: string, fields = {}, key = secret('a'), time = new Date()) {
+  const body = JSON.stringify({ ...envelope, ...fields })
+  const headers = {
+    'content-type': 'application/json',
+    'webhook-id': 'dlv_1',
+    'webhook-timestamp': String(Math.floor(time.getTime() / 1000)),
+    'webhook-signature': new Webhook(key).sign('dlv_1', time, body),
+  }
+  return new Request(`http://127.0.0.1:${port()}/${route}`, { method: 'POST', headers, body })
+}
+
+async function send(...args: Parameters<typeof signed>) {
+  const response = await (args[0] === 'fetch' ? handler.fetch : fetch)(signed(...args))
+  return { status: response.status, ...JSON.parse((await response.text()) || '{}') }
+}
+
+function fail(thrown: unknown, route = 'fetch') {
+  run = () => Promise.reject(thrown)
+  return send(route)
+}
+
+describe('handler', () => {
+  before(() => server.listening || once(server, 'listening'))
+  after(() => server.close().closeAllConnections())
+
+  for (const route of ['fetch', 'plain', 'raw', 'kept']) {
+    test(`${route}: only verified requests within the size limit run`, async () => {
+      const jobs: Job[] = []
+      run = (job) => jobs.push(job)
+      assert.deepEqual(await send(route, {}, secret('c')), { status: 401 })
+      assert.deepEqual(await send(route, { type: 'unknown' }, secret('c')), { status: 401 })
+      assert.deepEqual(await send(route, {}, secret('a'), new Date(1e12)), { status: 401 })
+      assert.equal((await send(route, { data: 'x'.repeat(2_400_000) })).status, 413)
+      assert.deepEqual(await send(route, { type: 'redrive.test' }), { status: 204 })
+      assert.deepEqual(await send(route), { status: 204 })
+      await send(route, { data: undefined, data_base64: '/wA=' }, secret('b'))
+      assert.deepEqual(jobs, [envelope.data, Buffer.from([255, 0])].map((data) => ({ ...envelope, id: 'dlv_1', data })))
+    })
+
+    test(`${route}: the response has the outcome`, async () => {
+      const thrown = new TypeError('broken')
+      const error = { name: 'TypeError', message: 'broken', stack: thrown.stack }
+      assert.deepEqual(await fail(thrown, route), { status: 500, outcome: 'error', error })
+      assert.deepEqual(await fail(new DelayedError(1500), route), { status: 429, outcome: 'delay', seconds: 2 })
+      assert.equal(reported, thrown)
+      const { status, outcome } = await fail(new PermanentError('no such order'), route)
+      assert.deepEqual([status, outcome], [422, 'permanent'])
+    })
+  }
+
+  test('a parsed body is reported without a stack', async () => {
+    const { status, error } = await send('parsed')
+    assert.deepEqual([status, error.name, error.stack], [500, 'BodyAlreadyRead', undefined])
+  })
+
+  test('an unknown type is retried', async () => {
+    for (const type of ['unknown', 'constructor', 'toString', '__proto__']) {
+      const { outcome, error } = await send('fetch', { type })
+      assert.deepEqual([outcome, error.message.includes(type)], ['error', true])
+    }
+  })
+
+  test('any thrown value is reported', async () => {
+    for (const thrown of [undefined, null, 'text', 1n, Symbol('x'), Object.create(null), { name: 1, message: 2, stack: 3 }]) {
+      const { outcome, error } = await fail(thrown)
+      assert.deepEqual([outcome, error.name, typeof error.message], ['error', 'Error', 'string'])
+    }
+  })
+
+  test('a huge error is truncated and keeps its frames', async () => {
+    const reply = await fail(new Error('$&😀'.repeat(100_000)))
+    assert.ok(Buffer.byteLength(JSON.stringify(reply)) < 12_000)
+    assert.match(reply.error.stack, /handler\.test\.cjs:\d+/)
+  })
+
+  test('a failing onError does not hide the error', async (t) => {
+    t.mock.method(console, 'error', () => {})
+    const jobs = { run: () => Promise.reject(new PermanentError()) }
+    const { fetch } = createHandler({ secret: secret('a'), jobs, onError: () => Promise.reject(new Error()) })
+    assert.equal((await fetch(signed('fetch'))).status, 422)
+  })
+
+  test('the server survives an interrupted request', async () => {
+    const socket = connect(port(), '127.0.0.1')
+    socket.write('POST /plain HTTP/1.1\r\nHost: test\r\nContent-Length: 9\r\n\r\n{')
+    const [, response] = await once(server, 'request')
+    socket.destroy()
+    await once(response, 'close')
+    assert.deepEqual(await send('plain', { type: 'redrive.test' }), { status: 204 })
+  })
+
+  test('a missing secret fails at startup', () => {
+    for (const secret of [undefined, '', [], 'whsec_']) assert.throws(() => createHandler({ secret, jobs: {} }))
+  })
+})
