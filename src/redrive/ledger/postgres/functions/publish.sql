@@ -171,7 +171,7 @@ BEGIN
                                      OR x.event_type <> i.type OR x.destination IS DISTINCT FROM i.target
                                      OR x.payload_version IS DISTINCT FROM i.payload_version
                                      OR x.channels IS DISTINCT FROM i.channels)
-                                    AND NOT i.seq = ANY (fresh)) THEN 'conflict'
+                                    AND x.event_seq IS NOT NULL AND NOT i.seq = ANY (fresh)) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.event_seq IS NULL THEN 'created'
                               WHEN x.event_seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.accepted_at >= again_us THEN 'again'
