@@ -42,8 +42,34 @@ export async function queryRow(db: Connection, statement: string, values: string
 }
 
 /** Commit if `run` succeeds, and otherwise roll back. */
-export async function transaction<Db>(pool: Pool<Db>, run: (db: Db) => Promise<void>): Promise<void> {
-  await ('begin' in pool ? pool.begin(run) : pgTransaction(pool, run))
+export async function transaction<Db extends object>(pool: Pool<Db>, run: (db: Db) => Promise<void>): Promise<void> {
+  await ('begin' in pool ? postgresTransaction(pool, run) : pgTransaction(pool, run))
+}
+
+// After losing a connection, postgres.js 3 rejects begin() but keeps sending the transaction's statements. They would
+// end the process or, after a reconnect, run in another job's transaction.
+async function postgresTransaction<Db extends object>(pool: PostgresPool<Db>, run: (db: Db) => Promise<void>): Promise<void> {
+  let hasEnded = false
+  function whileOpen(action: () => unknown): unknown {
+    if (hasEnded) throw new Error("the job's transaction has ended")
+    return action()
+  }
+  const guard: ProxyHandler<Db> = {
+    apply: (db, self, args) => whileOpen(() => Reflect.apply(db as () => unknown, self, args)),
+    get: (db, name) => whileOpen(() => Reflect.get(db, name)),
+  }
+  try {
+    await pool.begin(async (db) => {
+      try {
+        await run(new Proxy(db, guard))
+      } finally {
+        await new Promise((resolve) => setImmediate(resolve)) // Let begin() reject first.
+        if (hasEnded) await new Promise(() => undefined) // Returning would send COMMIT or ROLLBACK.
+      }
+    })
+  } finally {
+    hasEnded = true
+  }
 }
 
 async function pgTransaction<Db>(pool: PgPool<Db>, run: (db: Db) => Promise<void>): Promise<void> {

@@ -14,7 +14,8 @@ const BODY_ALREADY_READ = setupError(
 export interface HandlerOptions<Jobs> {
   /** The service's `whsec_` secret, or several during a rotation. At least one must be defined. */
   secret: string | undefined | readonly (string | undefined)[]
-  jobs: JobFunctions<Jobs> & Partial<JobFunctions<HealthEvents>>
+  /** A function for each job type and, optionally, for health events. */
+  jobs: string extends keyof Jobs ? JobFunctions<Jobs> : JobFunctions<Jobs> & Partial<JobFunctions<HealthEvents>>
   /** The request size limit (default 2 MiB). */
   maxBodyBytes?: number | undefined
   /** Called when a job fails. By default, the error is logged. */
@@ -31,7 +32,7 @@ export interface Handler {
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
 /** Create a handler that verifies each request, runs the function for its job type, and reports the outcome. */
-export function createHandler<Jobs>(options: HandlerOptions<Jobs>): Handler {
+export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOptions<Jobs>): Handler {
   const { maxBodyBytes = DEFAULT_MAX_BODY_BYTES, onError = logError } = options
   const verifiers = [options.secret].flat().flatMap((secret) => (secret ? [new Webhook(secret)] : []))
   if (!verifiers.length) throw new TypeError("secret is not set. Pass the service's whsec_ secret to createHandler")

@@ -67,7 +67,7 @@ export class PublishError extends Error {
     readonly retryAfterSeconds: number | null,
   ) {
     const reasons = {
-      conflict: 'its key is in use with a different payload, type, version or channels. Use a new key',
+      conflict: 'its key is in use with a different payload, type, destination, version or channels. Use a new key',
       refused: 'a queue depth limit was reached. Retry later, or raise the limit',
     }
     super(`${type} was not published: ${reasons[code]}`)

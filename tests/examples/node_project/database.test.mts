@@ -49,10 +49,12 @@ for (const [name, pool] of Object.entries(pools)) {
       const plain = `SELECT decided FROM queue.publish('job', NULL, to_json($1::text), 'acme', 'eu', 'image/png',
         body => '\\xff00', version => 3, channels => '{a,b}', destination => 'jobs')`
       assert.deepEqual(await execute(admin, plain, options.key), [{ decided: 'duplicate' }])
+      const stored = 'SELECT scope, occurred_at::float FROM queue.event ORDER BY event_seq DESC LIMIT 1'
+      assert.deepEqual(await execute(admin, stored), [{ scope: 'eu', occurred_at: 1e15 }])
       for (const timing of [{ at }, { delay: 86_400_000 }, { delay: '24 hours' }]) {
         await jobs.publish(pool, 'job', {}, { ...newKey(), ...timing })
-        const { rows } = await admin.query('SELECT due_at FROM queue.delivery_state ORDER BY seq DESC LIMIT 1')
-        assert.ok(Math.abs(rows[0].due_at / 1000 - at.getTime()) < 3_600_000)
+        const { rows } = await admin.query('SELECT available_at FROM queue.delivery_state ORDER BY seq DESC LIMIT 1')
+        assert.ok(Math.abs(rows[0].available_at / 1000 - at.getTime()) < 3_600_000)
       }
       const elsewhere = new Publisher({ schema: 'queue', environment: 'elsewhere' })
       await assert.rejects(elsewhere.publish(pool, 'job', {}, newKey()), { code: 'RD002' })
@@ -91,6 +93,7 @@ for (const [name, pool] of Object.entries(pools)) {
       },
     }
     for (const [fault, cause] of Object.entries(faults)) {
+      if (name === 'postgres.js 3' && fault.includes('lost')) continue // tested below
       test(`${fault} fails the attempt, and the retry runs`, async () => {
         const job = newJob()
         const locks = "SELECT FROM pg_locks JOIN pg_database d ON d.oid = database WHERE locktype = 'advisory' AND datname = current_database()"
@@ -102,6 +105,25 @@ for (const [name, pool] of Object.entries(pools)) {
         assert.equal(await effects(job), 1)
       })
     }
+  })
+}
+
+for (const isDuringQuery of [true, false]) {
+  test(`postgres.js 3 sends nothing after losing its connection ${isDuringQuery ? 'during a query' : 'between queries'}`, async (t) => {
+    const [pool, job] = [postgres3(DATABASE_URL, { max: 1 }), newJob()]
+    t.after(() => pool.end({ timeout: 0 }))
+    let lateWrite = (): unknown => undefined
+    const attempt: Promise<void> = once(pool, async (_, sql) => {
+      lateWrite = () => sql`INSERT INTO effects VALUES (${job.id})`
+      const [row] = await sql`INSERT INTO effects VALUES (${job.id}) RETURNING pg_backend_pid() AS pid`
+      await execute(isDuringQuery ? sql : admin, `SELECT pg_terminate_backend(${row!.pid})`)
+      await attempt.catch(() => {})
+    })(job)
+    await assert.rejects(attempt, { code: 'CONNECTION_CLOSED' })
+    assert.throws(lateWrite, /ended/)
+    const retry = () => once(pool, write)(job)
+    await retry().catch(retry) // The driver can report the old connection's error once more.
+    assert.equal(await effects(job), 1)
   })
 }
 
