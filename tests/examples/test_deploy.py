@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import signal
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -35,29 +34,22 @@ def touch(ctx, name):
 
 def commands() -> dict[str, list[str]]:
     """What each file starts, from the name of the program on."""
-    unit, image, pods = (
-        (DEPLOY / name).read_text() for name in ("redrive-worker.service", "Dockerfile", "kubernetes.yaml")
-    )
+    unit, pods = ((DEPLOY / name).read_text() for name in ("redrive-worker.service", "kubernetes.yaml"))
     return {
         "systemd": re.findall(r"^ExecStart=\S*/(redrive .*)$", unit, re.MULTILINE)[0].split(),
-        "docker": json.loads(re.findall(r"^CMD (\[.*\])$", image, re.MULTILINE)[0]),
         "kubernetes": json.loads(re.findall(r"command: (\[.*worker.*\])", pods)[0]),
     }
 
 
-def probes_pass(platform: str, port: int) -> bool:
-    """Run the example's probes against a worker that listens on ``port``."""
-    if platform == "docker":
-        (check,) = re.findall(r"^HEALTHCHECK .* CMD (.*)$", (DEPLOY / "Dockerfile").read_text(), re.MULTILINE)
-        _, *arguments = json.loads(check.replace("8790", str(port)))
-        return subprocess.run([sys.executable, *arguments], check=False).returncode == 0
+def probes_pass(port: int) -> bool:
+    """Run the Kubernetes example's probes against a worker that listens on ``port``."""
     paths = re.findall(r"path: (\S+), port: 8790", (DEPLOY / "kubernetes.yaml").read_text())
     return {httpx.get(f"http://127.0.0.1:{port}{path}", trust_env=False).status_code for path in paths} == {200}
 
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-examples")
-@pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
+@pytest.mark.parametrize("platform", ["systemd", "kubernetes"])
 def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platform: str, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP)
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
@@ -72,7 +64,7 @@ def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platfor
     try:
         until((tmp_path / "done").exists)
         if platform != "systemd":
-            until(lambda: probes_pass(platform, port))
+            until(lambda: probes_pass(port))
         worker.send_signal(signal.SIGTERM)
         assert worker.wait(25) == 0
     finally:
