@@ -1,4 +1,5 @@
-# Publishes the package and the manual when a release commit is tagged. CONTRIBUTING.md describes the set-up.
+# Publishes the Python and npm packages, the image and the manual when a release commit is tagged.
+# CONTRIBUTING.md describes the set-up.
 name: Publish
 
 on:
@@ -12,6 +13,9 @@ concurrency:
   group: publish
 
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -23,13 +27,22 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.13"
-      - name: Check that the tag names this version, on main
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - name: Check that the tag names the version of both packages
+        id: versions
         run: |
-          version=$(python -c 'import tomllib; print(tomllib.load(open("pyproject.toml", "rb"))["project"]["version"])')
-          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
-            echo "::error::the tag is $GITHUB_REF_NAME, but pyproject.toml has version $version; tag the release commit"
-            exit 1
-          fi
+          check() {
+            if [ "$GITHUB_REF_NAME" != "v$2" ]; then
+              echo "::error::the tag is $GITHUB_REF_NAME, but $1 has version $2; tag the release commit"
+              exit 1
+            fi
+          }
+          check pyproject.toml "$(python -c 'import tomllib; print(tomllib.load(open("pyproject.toml", "rb"))["project"]["version"])')"
+          check packages/node/package.json "$(node -p 'require("./packages/node/package.json").version')"
+      - name: Check that the tag is on main
+        run: |
           if ! git merge-base --is-ancestor HEAD origin/main; then
             echo "::error::the tagged commit is not on main; push main first"
             exit 1
@@ -38,6 +51,13 @@ jobs:
       - run: .venv/bin/python tools/check_wheel.py
       - run: .venv/bin/python -m build
       - run: .venv/bin/python tools/build_docs.py
+      - run: npm ci && npm pack
+        working-directory: packages/node
+      - uses: actions/upload-artifact@v4
+        with:
+          name: npm
+          path: packages/node/*.tgz
+          if-no-files-found: error
       - uses: actions/upload-artifact@v4
         with:
           name: dist
@@ -46,9 +66,35 @@ jobs:
         with:
           path: build/docs/site
 
+  build-image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the containers become healthy
+        run: |
+          printf 'POSTGRES_PASSWORD=%s\nJOBS_SECRET=whsec_%s\n' "$(openssl rand -hex 24)" "$(openssl rand -base64 32)" > .env
+          trap 'docker compose logs; docker compose down --volumes' EXIT
+          docker compose up --build --wait
+          docker compose exec -T redrive redrive destination test jobs
+          curl --fail --silent --show-error http://127.0.0.1:8787/healthz
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - name: Build the image
+        run: |
+          docker buildx build --platform linux/amd64,linux/arm64 --output "type=oci,dest=$RUNNER_TEMP/image.tar" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image
+          path: ${{ runner.temp }}/image.tar
+          if-no-files-found: error
+
   # The jobs that can publish run none of the repository's code.
-  package:
-    needs: build
+  pypi:
+    needs: [tests, build, build-image]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     environment: pypi
@@ -61,8 +107,46 @@ jobs:
           path: dist
       - uses: pypa/gh-action-pypi-publish@release/v1
 
+  npm:
+    needs: [tests, build, build-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    environment: npm
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24 # trusted publishing needs npm 11.5.1 or later
+      - uses: actions/download-artifact@v4
+        with:
+          name: npm
+      - run: npm publish ./*.tgz --access public --ignore-scripts
+
+  image:
+    needs: [tests, build, build-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    environment: ghcr
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: image
+      - uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - name: Push the image
+        run: |
+          for tag in "${GITHUB_REF_NAME#v}" latest; do
+            skopeo copy --all oci-archive:image.tar "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$tag"
+          done
+
   manual:
-    needs: package
+    needs: [pypi, npm, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     environment:
