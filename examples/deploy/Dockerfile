@@ -1,4 +1,4 @@
-# Adds Python tasks to redrive's image. In the directory of your shop.py, run:
+# Adds Python tasks to redrive's image. In shop.py, define jobs = Redrive(os.environ["REDRIVE_LEDGER"]), and run:
 #   docker build -t redrive:local /path/to/redrive
 #   docker build -t shop .
 #   docker run --init --stop-timeout 30 -e REDRIVE_LEDGER=postgresql://... shop

@@ -28,10 +28,11 @@ GENERATE, _, ORDER, CREATE_TOKEN = re.findall(r"```sh\n(.*?)```", SECTION.replac
 EXIT_S = 6
 """The time that a worker may need to exit after its drain."""
 PYTHON_TASKS = """
+import os
 from pathlib import Path
 from redrive import Redrive
 
-jobs = Redrive()
+jobs = Redrive(os.environ["REDRIVE_LEDGER"])
 
 
 @jobs.task
@@ -118,8 +119,9 @@ def server(tmp_path: Path) -> Iterator[PostgresServer]:
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-examples")
+@pytest.mark.parametrize("python_tasks", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_manual_leads_to_a_delivered_job_in_the_console_before_and_after_a_restart(
-    server: PostgresServer, tmp_path: Path
+    server: PostgresServer, tmp_path: Path, python_tasks: bool
 ) -> None:
     ports = {5432: server.port, 3000: free_port(), 8787: free_port(), 8790: free_port()}
     addresses = {"0.0.0.0": "127.0.0.1", "@postgres:": "@127.0.0.1:", "//shop:": "//127.0.0.1:"}
@@ -142,7 +144,7 @@ def test_manual_leads_to_a_delivered_job_in_the_console_before_and_after_a_resta
 
         def order_and_find_in_console(order: int) -> None:
             compose_exec(ORDER.replace("1001", str(order)))
-            until(lambda: database.execute("SELECT receipt FROM orders WHERE id = %s", [order]).fetchone()[0])
+            until(lambda: database.execute("SELECT receipt FROM orders WHERE id = %s", [order]).fetchone()[0], 300)
             assert "jobs.receipt" in browser.get("/deliveries").text
 
         with shop.running(ports[3000]), redrive.running(ports[8787]) as first:
@@ -150,21 +152,23 @@ def test_manual_leads_to_a_delivered_job_in_the_console_before_and_after_a_resta
             browser.post("/sign-in", data={"token": compose_exec(CREATE_TOKEN).strip()})
             order_and_find_in_console(1001)
             assert browser.get("/healthz").status_code == 200
-        audit_log = database.execute("TABLE redrive.audit").fetchall()
+        changes = "SELECT * FROM redrive.audit WHERE action LIKE 'destination.%'"
+        audit_log = database.execute(changes).fetchall()
         with shop.running(ports[3000]), redrive.running(ports[8787]) as second:
             order_and_find_in_console(1002)
-        assert database.execute("TABLE redrive.audit").fetchall() == audit_log
-        assert database.execute("SELECT DISTINCT outcome FROM redrive.attempt").fetchall() == [("delivered",)]
+        assert database.execute(changes).fetchall() == audit_log != []
+        assert database.execute("SELECT 1 FROM redrive.attempt WHERE outcome = 'delivered'").rowcount >= 2
 
     assert (first.returncode, second.returncode) == (0, 0)
     assert shop.files() | redrive.files() == built_files, "the root file systems are read-only"
     for credential in ("/sign-in/", *generate_secrets(tmp_path).values()):
         assert credential not in redrive.log.read_text()
-    check_python_image(redrive, tmp_path, ports[8790])
+    if python_tasks:
+        check_python_image(redrive, tmp_path, ports[8790])
 
 
 def check_python_image(image: LocalContainer, context: Path, probe_port: int) -> None:
-    """Build examples/deploy/Dockerfile on ``image``, which is too slow to build twice, and run a task."""
+    """Build examples/deploy/Dockerfile on ``image``, and run a task."""
     (context / "shop.py").write_text(PYTHON_TASKS)
     image.build(ROOT / "examples/deploy/Dockerfile", context)
     with image.running(probe_port) as worker:

@@ -12,6 +12,7 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
+from tests.examples.containers import instructions
 from tests.support.cli_rig import environment, until
 from tests.support.engine_support import make_app, query
 from tests.support.services import python
@@ -37,6 +38,7 @@ def commands() -> dict[str, list[str]]:
     unit, pods = ((DEPLOY / name).read_text() for name in ("redrive-worker.service", "kubernetes.yaml"))
     return {
         "systemd": re.findall(r"^ExecStart=\S*/(redrive .*)$", unit, re.MULTILINE)[0].split(),
+        "docker": json.loads(dict(instructions(DEPLOY / "Dockerfile"))["CMD"]),
         "kubernetes": json.loads(re.findall(r"command: (\[.*worker.*\])", pods)[0]),
     }
 
@@ -49,7 +51,7 @@ def probes_pass(port: int) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-examples")
-@pytest.mark.parametrize("platform", ["systemd", "kubernetes"])
+@pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
 def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platform: str, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP)
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
@@ -63,7 +65,7 @@ def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platfor
     worker = python.Popen([sys.executable, "-m", "redrive", *arguments], cwd=tmp_path, env=env)
     try:
         until((tmp_path / "done").exists)
-        if platform != "systemd":
+        if platform == "kubernetes":
             until(lambda: probes_pass(port))
         worker.send_signal(signal.SIGTERM)
         assert worker.wait(25) == 0
