@@ -8,7 +8,7 @@ x-secret: &secret ${JOBS_SECRET:?create .env as shown under Containers in docs/o
 x-defaults: &defaults
   init: true
   restart: unless-stopped
-  stop_grace_period: 30s # longer than redrive's drain
+  stop_grace_period: 30s
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -52,6 +52,8 @@ services:
       dockerfile: Dockerfile
     # init creates or upgrades the ledger, and is idempotent. exec lets SIGTERM reach the worker.
     command: [sh, -c, redrive init --quiet && exec redrive up]
+    # The drain grows with the longest job timeout, up to an hour. The worker exits as soon as its attempts end.
+    stop_grace_period: 3630s
     environment:
       REDRIVE_LEDGER: *database
       PGPASSWORD: *password

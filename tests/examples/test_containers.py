@@ -20,7 +20,7 @@ from tests.support.services.needs import required
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import free_port
 
-from redrive.worker.settings import WorkerSettings
+from redrive.worker.settings import MAX_DRAIN_S
 
 SERVICES = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
 SECTION = (ROOT / "docs/operate/deploy.md").read_text().partition("## Containers")[2]
@@ -81,7 +81,7 @@ def test_servers_listen_where_other_containers_and_the_host_connect() -> None:
 
 def test_worker_can_drain_before_it_is_killed_and_before_the_other_services_stop() -> None:
     redrive = SERVICES["redrive"]
-    assert int(redrive["stop_grace_period"].removesuffix("s")) > WorkerSettings().drain_s + EXIT_S
+    assert int(redrive["stop_grace_period"].removesuffix("s")) > MAX_DRAIN_S + EXIT_S
     assert redrive["depends_on"].keys() == SERVICES.keys() - {"redrive"}
 
 
