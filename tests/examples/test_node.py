@@ -133,7 +133,7 @@ class Guide:
 
     def execute(self, lines: list[str]) -> list[str]:
         return [
-            ok(*shlex.split(line)[1:]).out
+            ok(*shlex.split(line, comments=True)[1:]).out
             if line.startswith("redrive ")
             else subprocess.check_output(["/bin/sh", "-c", line], text=True, timeout=RUN_S)
             for line in lines
@@ -174,7 +174,9 @@ def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call
     with guide.running() as conn:
         assert guide.execute(guide.publish) == ["created\n", "duplicate\n"]
         until(lambda: conn.execute("TABLE redrive.attempt").rowcount == 2)  # the next retry is at least 10 s away
-        assert mentions(guide.execute(guide.recover)[0], "ENOENT", "server.mjs")
+        (group,) = set(re.findall(r"flr_\w+", guide.execute(guide.recover[:1])[0]))
+        assert mentions(ok("failures", group).out, "ENOENT", "server.mjs:16")
+        guide.execute(guide.recover[1:])
         until(lambda: conn.execute("TABLE orders").fetchall() == [(1001, "Thank you\n")])
 
         ((delivery_id,),) = conn.execute("SELECT id FROM redrive_handled")
