@@ -175,7 +175,9 @@ def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call
         assert guide.execute(guide.publish) == ["created\n", "duplicate\n"]
         until(lambda: conn.execute("TABLE redrive.attempt").rowcount == 2)  # the next retry is at least 10 s away
         (group,) = set(re.findall(r"flr_\w+", guide.execute(guide.recover[:1])[0]))
-        assert mentions(ok("failures", group).out, "ENOENT", "server.mjs:16")
+        details = ok("failures", group).out
+        assert "server.mjs:16" in details
+        assert "ENOENT" in details
         guide.execute(guide.recover[1:])
         until(lambda: conn.execute("TABLE orders").fetchall() == [(1001, "Thank you\n")])
 
