@@ -225,3 +225,13 @@ def test_invalid_options_are_rejected(tmp_path: Path) -> None:
             with pytest.raises(InvalidInput) as error:
                 app.enqueue("job", key=1, **{name: value})
             assert error.value.param == name
+
+
+def test_default_max_attempts_yields_to_a_handlers_own_option_or_policy() -> None:
+    app = Redrive(task_defaults={"max_attempts": 1, "policy": Policy(max_attempts=9)})
+    app.handler("default")(lambda ctx, payload: None)
+    app.handler("option", max_attempts=2)(lambda ctx, payload: None)
+    app.handler("policy", policy=Policy(max_attempts=3))(lambda ctx, payload: None)
+    assert [app.job_handlers[name].policy.max_attempts for name in ("default", "option", "policy")] == [1, 2, 3]
+    with pytest.raises(InvalidInput):
+        Redrive(task_defaults={"max_attempts": 0})

@@ -164,11 +164,11 @@ def test_enqueue_middleware_can_modify_or_reject_jobs_and_sees_the_enqueue_resul
 
 
 def test_invalid_hook_functions_are_rejected_at_registration(app):
-    async def async_generator(ctx, payload):
+    async def async_generator(specs):
         yield
 
     for register, function in [
-        (app.hooks.around_job, async_generator),
+        (app.hooks.around_enqueue, async_generator),
         (app.hooks.around_job, lambda ctx, payload: None),
         (app.hooks.on_dead_letter, lambda: None),
         (app.hooks.on_worker_start, lambda: (yield)),

@@ -24,7 +24,7 @@ from redrive.testing import Sandbox
 pytestmark = pytest.mark.slow
 
 SHOP = """
-import fcntl, os, re, subprocess, time
+import asyncio, contextvars, fcntl, os, re, subprocess, time
 from pathlib import Path
 from redrive import Policy, Redrive, Retry, WorkerSettings
 
@@ -34,9 +34,16 @@ app = Redrive(os.environ["REDRIVE_LEDGER"], environment="test", worker=WorkerSet
 def start():
     Path(f"start-{os.getpid()}").touch()
 
+pid = contextvars.ContextVar("pid")
+
+@app.hooks.around_job
+async def async_middleware(ctx, payload):
+    pid.set(await asyncio.to_thread(os.getpid))
+    yield
+
 @app.hooks.around_job
 def middleware(ctx, payload):
-    Path(f"middleware-{os.getpid()}").touch()
+    Path(f"middleware-{pid.get()}").touch()
     yield
 
 @app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=2, base="1ms"))

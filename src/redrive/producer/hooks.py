@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 Hook = Callable[..., object]
 EnqueueMiddleware = TypeVar("EnqueueMiddleware", bound="Callable[[list[JobSpec]], Iterator[None]]")
-JobMiddleware = TypeVar("JobMiddleware", bound="Callable[[Context, Any], Iterator[None]]")
+JobMiddleware = TypeVar("JobMiddleware", bound="Callable[[Context, Any], Iterator[None] | AsyncIterator[None]]")
 DeadLetterHook = TypeVar("DeadLetterHook", bound="Callable[[DeadLetterView], object]")
 WorkerHook = TypeVar("WorkerHook", bound=Callable[[], object])
 
@@ -58,8 +58,9 @@ class Hooks:
         Args:
             function: A generator function ``(context, payload)`` that yields once. The handler runs at the ``yield``.
                 An exception before it fails the attempt. After it, only a signal such as ``Retry`` changes the outcome.
+                It can be ``async def``, and then runs on the event loop, even around a sync job.
         """
-        _register(self.registered.job, function, "context", "payload", yields=True)
+        _register(self.registered.job, function, "context", "payload", yields=True, can_await=True)
         return function
 
     def on_dead_letter(self, function: DeadLetterHook) -> DeadLetterHook:
@@ -90,10 +91,14 @@ class Hooks:
         return function
 
 
-def _register(functions: list[Hook], function: Hook, *parameters: str, yields: bool = False) -> None:
-    expected = "a generator function (def, with one yield)" if yields else "a function without a yield"
+def _register(
+    functions: list[Hook], function: Hook, *parameters: str, yields: bool = False, can_await: bool = False
+) -> None:
+    keyword = "def or async def" if can_await else "def, not async def"
+    expected = f"a generator function ({keyword}, with one yield)" if yields else "a function without a yield"
     error = ConfigError(f"{name_of(function)} must be {expected} that accepts ({', '.join(parameters)})")
-    if inspect.isgeneratorfunction(function) != yields or inspect.isasyncgenfunction(function):
+    is_usable = can_await if inspect.isasyncgenfunction(function) else inspect.isgeneratorfunction(function) == yields
+    if not is_usable:
         raise error
     try:
         with contextlib.suppress(ValueError):  # some built-in functions have no signature

@@ -25,6 +25,7 @@ class TaskDefaults(TypedDict, total=False):
     """The options of ``Redrive.handler`` that can have an application-wide default."""
 
     policy: Policy
+    max_attempts: int | None
     timeout: float | timedelta | str | None
     unknown: OnUnknown | str | None
     outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None
@@ -60,6 +61,7 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
             raise ConfigError(f"{name} in task_defaults must be a {expected.__name__}", param=name)
     check_priority(defaults.get("priority", 2))
     for name, check in (
+        ("max_attempts", _check_max_attempts),
         ("timeout", _check_timeout),
         ("unknown", functools.partial(with_unknown, JOBS)),
         ("outcomes", check_outcomes),
@@ -69,6 +71,10 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
         if defaults.get(name) is not None:
             check(defaults[name])
     return MappingProxyType(dict(defaults))
+
+
+def _check_max_attempts(max_attempts: Any) -> None:
+    Policy(max_attempts=max_attempts)
 
 
 def _check_timeout(timeout: Any) -> None:
@@ -86,6 +92,8 @@ def with_task_defaults(handler: F) -> F:
     @functools.wraps(handler)
     def register(self: Any, *args: Any, **options: Any) -> Any:
         defaults = dict(self._task_defaults)
+        if "policy" in options:
+            defaults.pop("max_attempts", None)  # the handler's own policy has a number of attempts
         if getattr(options.get("policy"), "on_unknown", OnUnknown.RETRY) is not OnUnknown.RETRY:
             defaults.pop("unknown", None)  # the handler's own policy has chosen
         decorator = handler(self, *args, **{**defaults, **options})

@@ -5,7 +5,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 from concurrent.futures import Future
-from typing import Any
+from contextvars import ContextVar
+from typing import Any, Final
+
+JOB_LOOP: Final[ContextVar[asyncio.AbstractEventLoop]] = ContextVar("redrive_job_loop")
+"""In a sync job's thread, the event loop that waits for the job."""
 
 
 def is_pending(value: object) -> bool:

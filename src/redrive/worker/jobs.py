@@ -41,7 +41,7 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
-from redrive.worker.awaitables import await_nested
+from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.error_details import InvalidArguments, message_of, package_of
@@ -320,6 +320,7 @@ class JobHandler:
             except BaseException as exc:
                 return None, exc
 
+        JOB_LOOP.set(asyncio.get_running_loop())
         work = functools.partial(contextvars.copy_context().run, call)
         try:
             future = self._threads().start(work) if timeout_s is None else self._threads().submit(work)

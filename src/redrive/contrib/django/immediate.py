@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import inspect
 import json
@@ -13,7 +14,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final, cast
 
-from asgiref.sync import async_to_sync
+from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
 
 from redrive.app import Redrive
@@ -32,8 +33,9 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
 from redrive.process.running_job import RUNNING_JOB
 from redrive.producer.results import Job
+from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, Context
-from redrive.worker.jobs import JobHandler
+from redrive.worker.jobs import Function, JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.outcomes import error_name, invalid_result_error
 
@@ -82,7 +84,12 @@ class ImmediateJobs:
             payload = handler.decoders.decode(
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
             )
-            value = with_middleware(handler, self._app.hooks.registered.job).function(context, payload)
+            middleware = self._app.hooks.registered.job
+            function = with_middleware(handler, middleware).function
+            if not handler.is_async and any(map(inspect.isasyncgenfunction, middleware)):
+                value = async_to_sync(_call_beside_loop)(function, context, payload)
+            else:
+                value = function(context, payload)
             if inspect.isawaitable(value):
                 value = async_to_sync(_wait_for)(value)
             if (error := invalid_result_error(value)) is not None:
@@ -153,6 +160,12 @@ def _read_job(delivery_id: str, tx: Tx, now: int = 0) -> tuple[Lease, bool]:
         options=stored_options(tx, seq),
     )
     return lease, view.first_due_at <= view.first_queued_at
+
+
+async def _call_beside_loop(function: Function, context: Context, payload: object) -> object:
+    """Run a sync job in the caller's thread, with an event loop for its async middleware."""
+    JOB_LOOP.set(asyncio.get_running_loop())
+    return await await_nested(await sync_to_async(function)(context, payload))
 
 
 async def _wait_for(work: Awaitable[object]) -> object:

@@ -199,3 +199,15 @@ class Immediate(TestCase):
     def test_delayed_job_does_not_run(self):
         self.assertRaises(ResultUnavailable, create_group.using(delay="1h").enqueue("staff").result)
         assert names() == set()
+
+    def test_async_middleware_surrounds_sync_and_async_tasks(self):
+        results = []
+
+        @app.hooks.around_job
+        async def record(ctx, payload):
+            results.append((yield))
+
+        self.addCleanup(app.hooks.registered.job.remove, record)
+        create_group.enqueue("staff")
+        count_groups.enqueue()
+        assert results == ["staff", 1]
