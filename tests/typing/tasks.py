@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from datetime import date
 from typing import Any, assert_type
 from uuid import UUID
@@ -57,3 +58,15 @@ async def rejected(invoice_id: UUID, due: date) -> None:
     report.enqueue("1")  # type: ignore[arg-type]
     ping.enqueue(1)  # type: ignore[call-arg]
     app.task(bind=True)  # type: ignore[call-overload]
+
+
+def operated(job_id: str) -> bool:
+    app.pause(handler=send_invoice, reason="incident")
+    app.recover(handler=charge, reason="fixed")
+    disposition: str = app.show(job_id).disposition
+    return disposition == "waiting"
+
+
+@app.hooks.around_job
+async def async_middleware(ctx: Context, payload: Any) -> AsyncIterator[None]:
+    yield

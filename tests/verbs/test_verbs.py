@@ -194,3 +194,20 @@ def test_recover_by_filter_warns_that_a_missing_tenant_selects_all(tmp_path):
 
 def test_every_filter_of_the_cli_has_a_typed_keyword():
     assert {*FilterOptions.__annotations__, "handler", "destination", "tenant"} == {row.name for row in PARAMETERS}
+
+
+def test_recover_says_why_deliveries_were_left_out(rig, backend):
+    rig.publish(3, "globex")
+    rig.work(BUSY)
+    backend.pause(destination="crm", reason="incident")
+    report = backend.recover(destination="crm", reason="fixed")
+    assert (report.replay, report.left_out, report.left_out_reasons) == (None, 3, {"paused": 3})
+
+
+def test_verbs_take_a_task_as_the_handler(world, backend):
+    task = world.app.task(name="shop.export")(lambda: None)
+    task.enqueue()
+    assert backend.pause(handler=task, reason="incident").name == task.name
+    assert backend.recover(handler=task, reason="fixed").replay is None
+    assert backend.resume(handler=task, reason="fixed").ended == "pause"
+    assert backend.cancel(handler=task, reason="not needed").cancelled == 1

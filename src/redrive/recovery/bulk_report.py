@@ -22,6 +22,8 @@ _SKIP_REASONS: Final = {
     "due": "already due",
     "due_sooner": "already due sooner than this rate would allow",
 }
+BLOCKING_REASONS: Final = ("dead", "held", "paused", "retry_after")
+"""The reasons for skipping a delivery that needs another action, or the same action later."""
 _LOW_RISK: Final = (Ambiguity.ERROR_RESPONSE, Ambiguity.IDEMPOTENT)
 
 
@@ -67,7 +69,7 @@ class BulkReport(Record):
     @property
     def blocked(self) -> int:
         """Number of skipped deliveries that need another action, or the same action later."""
-        return sum(self.skipped.get(reason, 0) for reason in ("dead", "held", "paused", "retry_after"))
+        return sum(self.skipped.get(reason, 0) for reason in BLOCKING_REASONS)
 
     @property
     def already_due(self) -> int:

@@ -46,7 +46,7 @@ from redrive.recovery.preview import (
     restrict_selection,
     selected_pages,
 )
-from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport, count_left_out
+from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport, left_out_by_reason
 
 STARTED: Final = "recovery.started"
 """Action of the audit entry that records a recovery. The entry also identifies a repeated confirmation."""
@@ -249,13 +249,15 @@ class Recoveries:
         retry = self._retry(selection, preview, pacing, actor, reason)
         for destination in set(preview.breakers) - set(retry.breakers):
             self._ledger.transact_sync(partial(bulk.end_cooldown, destination=destination, actor=actor, reason=reason))
+        left_out = left_out_by_reason(retry, preview.replay)
         return RecoveryReport(
             retried=retry.count,
             last_due_at=retry.last_due_at,
             replay=replay,
             lifted=tuple(dict.fromkeys(block.label for block in blocks)),
             breakers=tuple(sorted({*preview.breakers, *retry.breakers})),
-            left_out=retry.blocked + count_left_out(preview.replay.left_out),
+            left_out=sum(left_out.values()),
+            left_out_reasons=left_out,
             newly_dead=newly_dead,
         )
 
@@ -289,6 +291,7 @@ class Recoveries:
             "lifted": result.lifted,
             "breakers": result.breakers,
             "left_out": result.left_out,
+            "left_out_reasons": result.left_out_reasons,
             "newly_dead": result.newly_dead,
         }
         target, after = _audit_target(selection, digest, actor), json.dumps(details)
@@ -310,6 +313,7 @@ class Recoveries:
             lifted=tuple(details["lifted"]),
             breakers=tuple(details["breakers"]),
             left_out=details["left_out"],
+            left_out_reasons=details.get("left_out_reasons", {}),  # 0.8.0 did not record them
             newly_dead=details["newly_dead"],
             repeated=True,
         )

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.records import Record
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.blocks import RecoveryBlock
-from redrive.recovery.bulk_report import BulkReport
+from redrive.recovery.bulk_report import BLOCKING_REASONS, BulkReport
 from redrive.recovery.preview import PlanPreview
 
 _NEEDS_NO_ACTION: Final = (ExclusionReason.APPLIED, ExclusionReason.DELIVERED, ExclusionReason.ELSEWHERE)
@@ -70,6 +71,15 @@ class RecoveryReport(Record):
     """Number of matching dead letters that were created after the preview, and so are not replayed."""
     repeated: bool = False
     """Whether the same user had already confirmed this preview. If so, this is the first result and nothing changed."""
+    left_out_reasons: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """``left_out`` by reason, such as ``paused`` (pass ``resume=True``) or ``in_doubt`` (see ``allow_in_doubt``)."""
+
+
+def left_out_by_reason(retry: BulkReport, replay: PlanPreview) -> dict[str, int]:
+    """Count the waiting deliveries and dead letters that need another action, by reason."""
+    waiting = Counter({reason: retry.skipped.get(reason, 0) for reason in BLOCKING_REASONS})
+    dead = Counter({str(reason): count for reason, count in replay.left_out.items() if reason not in _NEEDS_NO_ACTION})
+    return dict(waiting + dead)
 
 
 def count_left_out(exclusions: Mapping[str, int]) -> int:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar, Unpack, overload, runtime_checkable
 
 from redrive.domain.gates import Rate
 from redrive.domain.units import SECOND
@@ -17,17 +17,12 @@ from redrive.verbs.context import VerbContext, create_context
 from redrive.verbs.filters import CancelFilterOptions, FilterOptions
 
 if TYPE_CHECKING:
-    from redrive.auth.tokens import TokenView
-    from redrive.cleanup.reports.report import SweepView
-    from redrive.insight.failures.records import FailureGroup
-    from redrive.ledger.records import DeliveryView, PauseView, TimelineEntry
-    from redrive.ledger.tables.batches import BatchView
+    from redrive.ledger.records import DeliveryView, PauseView
     from redrive.ledger.tables.redrives import RedriveView
     from redrive.recovery.recovery_report import RecoveryReport
     from redrive.verbs import cancellation, pauses, selection, subjects
     from redrive.verbs.cancellation import CancelReport
     from redrive.verbs.pauses import ResumeReport
-    from redrive.webhooks.destinations import Destination
 else:
     cancellation = DeferredModule("redrive.verbs.cancellation")
     pauses = DeferredModule("redrive.verbs.pauses")
@@ -39,6 +34,14 @@ _OMITTED: Final[Any] = ...
 T = TypeVar("T")
 
 
+@runtime_checkable
+class NamedTask(Protocol):
+    """The object that ``@app.task`` returns."""
+
+    name: str
+    function: Callable[..., Any]
+
+
 class VerbsMixin(ReportsWrongTypes):
     """Adds the CLI's verbs to a class that has the management APIs."""
 
@@ -48,7 +51,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | None = None,
+        handler: str | NamedTask | None = None,
         destination: str | None = None,
         tenant: str | int | None = _OMITTED,
         include_retryable: bool = False,
@@ -66,7 +69,7 @@ class VerbsMixin(ReportsWrongTypes):
         Args:
             ids: One failure group (``flr_...``), which implies ``include_retryable``, or delivery IDs.
             reason: Description of the fix, for the audit log.
-            handler: Only the deliveries of this handler or task name.
+            handler: Only the deliveries of this task, or of the handler or task with this name.
             destination: Only the deliveries of the destination with this name or ID.
             tenant: Only the deliveries of this tenant. Another tenant's ID is not found. With filters, None selects
                 every tenant and issues a ``RuntimeWarning``.
@@ -90,7 +93,7 @@ class VerbsMixin(ReportsWrongTypes):
         else:
             tenant = _optional(tenant, "tenant")
         context, listed_ids, tenant = self._select(ids, tenant, actor)
-        keywords = {**filters, "handler": handler, "destination": destination, "tenant": tenant}
+        keywords = {**filters, "handler": _handler_name(handler), "destination": destination, "tenant": tenant}
         options = selection.check_filters("recover", keywords)
         options.update(
             resume=resume, include_retryable=include_retryable, doubts_settled=allow_in_doubt, generations=generations
@@ -202,7 +205,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | None = None,
+        handler: str | NamedTask | None = None,
         destination: str | None = None,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
@@ -230,7 +233,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | None = None,
+        handler: str | NamedTask | None = None,
         destination: str | None = None,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
@@ -249,7 +252,7 @@ class VerbsMixin(ReportsWrongTypes):
         Args:
             subject: ID of a delivery to hold (``dlv_...``), or of a replay to halt (``rdr_...``).
             reason: Explanation for the audit log.
-            handler: Handler or task name to pause.
+            handler: Task, or name of the handler or task, to pause.
             destination: Name or ID of the destination to pause.
             tenant: Tenant to pause. With ``destination`` or an ID, the tenant that must own it.
             credential: Pause all destinations with this credential scope.
@@ -295,7 +298,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | None = None,
+        handler: str | NamedTask | None = None,
         destination: str | None = None,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
@@ -311,7 +314,7 @@ class VerbsMixin(ReportsWrongTypes):
         Args:
             subject: ID of a held delivery (``dlv_...``) or a halted replay (``rdr_...``).
             reason: Explanation for the audit log.
-            handler: Handler or task name to resume.
+            handler: Task, or name of the handler or task, to resume.
             destination: Name or ID of the destination to resume.
             tenant: Tenant to resume. With ``destination`` or an ID, the tenant that must own it.
             credential: Credential scope to resume.
@@ -342,7 +345,7 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str = _OMITTED,
+        handler: str | NamedTask = _OMITTED,
         destination: str = _OMITTED,
         tenant: str | int = _OMITTED,
         dead: bool = False,
@@ -358,7 +361,7 @@ class VerbsMixin(ReportsWrongTypes):
         Args:
             ids: One replay ID (``rdr_...``), or delivery IDs.
             reason: Explanation for the audit log.
-            handler: Only the deliveries of this handler or task name.
+            handler: Only the deliveries of this task, or of the handler or task with this name.
             destination: Only the deliveries of the destination with this name or ID.
             tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
             dead: Select dead letters instead of unfinished deliveries.
@@ -371,28 +374,20 @@ class VerbsMixin(ReportsWrongTypes):
             Conflict: The single delivery has already ended, or discarding the dead letters needs approval.
         """
         context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
-        keywords = {**filters, "handler": handler, "destination": destination}
+        keywords = {**filters, "handler": _handler_name(handler), "destination": destination}
         keywords = {name: _optional(value, name) for name, value in keywords.items()} | {"tenant": tenant_filter}
         options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
         options.update(dead=dead, resolved=resolved)
         return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
 
-    def show(
-        self, subject: str, /, *, tenant: str | int = _OMITTED, actor: str = "library"
-    ) -> (
-        DeliveryView
-        | Sequence[TimelineEntry]
-        | BatchView
-        | RedriveView
-        | Destination
-        | FailureGroup
-        | SweepView
-        | TokenView
-    ):
+    def show(self, subject: str, /, *, tenant: str | int = _OMITTED, actor: str = "library") -> Any:
         """Return the delivery, batch, replay, destination, failure group, sweep or token that an ID refers to.
 
         An event's ID returns its history. The ID of an attempt or a generation returns its delivery, if that is among
         the newest 10,000. A client cannot show a token.
+
+        The result's class depends on the ID's value, so it is annotated ``Any``. ``operations.show`` takes only
+        delivery IDs, and is annotated ``DeliveryView``.
 
         Args:
             subject: Any ID that ``redrive show`` takes, or the name of a webhook destination.
@@ -402,7 +397,7 @@ class VerbsMixin(ReportsWrongTypes):
         Raises:
             NotFound: The subject does not exist, or the actor may not access it.
         """
-        return subjects.load(create_context(self, actor, _optional(tenant, "tenant")), subject)  # type: ignore[no-any-return]
+        return subjects.load(create_context(self, actor, _optional(tenant, "tenant")), subject)
 
     def _select(
         self, ids: str | Iterable[str], tenant: str | int | None, actor: str
@@ -411,6 +406,10 @@ class VerbsMixin(ReportsWrongTypes):
         if ids is _OMITTED:
             return create_context(self, actor), (), tenant
         return create_context(self, actor, tenant), selection.check_ids(ids), None
+
+
+def _handler_name(handler: str | NamedTask | None) -> str | None:
+    return handler.name if isinstance(handler, NamedTask) else handler
 
 
 def _optional(value: T, name: str) -> T | None:
@@ -424,11 +423,11 @@ def _optional(value: T, name: str) -> T | None:
 
 def _scope_options(
     everything: bool,
-    handler: str | None,
+    handler: str | NamedTask | None,
     destination: str | None,
     tenant: str | int | None,
     credential: str | None,
     as_is: bool,
 ) -> dict[str, Any]:
-    scope = {"handler": handler, "destination": destination, "tenant": tenant, "credential": credential}
+    scope = {"handler": _handler_name(handler), "destination": destination, "tenant": tenant, "credential": credential}
     return {"everything": everything, **scope, "as_is": as_is}
