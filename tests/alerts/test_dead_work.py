@@ -10,16 +10,19 @@ import pytest
 from tests.alerts.rig import survey_after
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
+from tests.support.engine_support import running_worker, until
 from tests.support.reads_support import REFUSED
 
-from redrive import DestinationSettings, Permanent, Policy, Redrive, __version__
+from redrive import DestinationSettings, Permanent, Policy, Redrive, WorkerSettings, __version__
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import SECOND
 from redrive.insight.health import dead_work
+from redrive.ledger.integrity.verify import verify
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
+from redrive.worker import engine
 from redrive.worker.lanes import Lanes
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-dead-work")]
@@ -250,3 +253,55 @@ def test_notice_names_the_only_tenant_until_the_failure_spreads(shop, max_attemp
     assert "--tenant acme" in narrow["command"]
     assert narrow["blockers"][0]["tenant"] == "acme"
     assert (wide["id"], "acme" in str(wide)) == (narrow["id"], False)
+
+
+def test_job_that_a_deploy_interrupts_keeps_its_lease_and_is_then_reported_as_interrupted(shop, url, monkeypatch):
+    monkeypatch.setattr(engine, "FINAL_FLUSH_TIMEOUT_S", 60)
+    app, started = shop.app, []
+    settings = WorkerSettings(drain_s=0.01)
+    with Redrive(url, environment=app.environment, clock=shop.clock, worker=settings) as old_release:
+
+        @old_release.task(name="export", max_attempts=1)
+        async def export():
+            started.append(True)
+            try:
+                await asyncio.Event().wait()
+            finally:  # slow cleanup
+                await until(lambda: not app.operations.workers())
+
+        async def deploy():
+            async with running_worker(old_release):
+                await until(lambda: started)
+
+        job = export.enqueue()
+        asyncio.run(deploy())
+
+    def reap():
+        asyncio.run(app.ledger.reap(10, [0.5], []))
+        return app.show(job.id).disposition
+
+    assert reap() == "leased"
+    shop.clock.advance(60)
+    assert reap() == "dead"
+    (group,) = app.failures.list().groups
+    assert (group.category, group.in_doubt) == ("shutdown", True)
+    assert "deploy" in group.cause
+    assert shop.news() == [DIED]
+    assert group.cause in str(shop.notices)
+    assert "--drain" in ok("--ledger", url, "--environment", app.environment, "show", job.id).out
+    assert verify(app.ledger).problems == ()
+
+
+@sqlite_only
+@pytest.mark.parametrize(("queued", "served"), [("src.app.send", "app.send"), ("app.send", "src.app.send")])
+def test_alert_names_both_import_paths_of_a_stranded_task(shop, url, queued, served):
+    send = shop.app.task(name=served)(lambda: None)
+    with Redrive(url, environment=shop.app.environment, clock=shop.clock) as producer:
+        job = producer.task(name=queued)(send.function).enqueue()
+    shop.claim(served)
+    assert shop.news() == [("opened", "unserved")]
+    assert f" {served}," in str(shop.notices)
+    remedy = re.search(r"app\.task\(.+?\.function\)", str(shop.notices))[0]
+    exec(remedy, {"app": shop.app, "send": send})
+    shop.run()
+    assert shop.app.show(job.id).disposition == "delivered"

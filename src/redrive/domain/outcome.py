@@ -208,6 +208,8 @@ DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)
 NO_OP = Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO)
 WORKER_LOST = Outcome(OutcomeKind.UNKNOWN, Category.WORKER_LOST)
 """Recorded by the reaper when a worker is lost during an attempt, possibly after sending the request."""
+DRAIN_EXCEEDED = Outcome(OutcomeKind.UNKNOWN, Category.SHUTDOWN)
+"""Recorded by the reaper for an attempt that was still running when its worker shut down gracefully."""
 INTERRUPTED = Outcome(OutcomeKind.INTERRUPTED, Category.SHUTDOWN)
 CONFIRMED = Outcome(OutcomeKind.DELIVERED, Category.CONFIRMED, flags=Flag.CONFIRMED)
 """A confirm function found that an earlier attempt took effect."""

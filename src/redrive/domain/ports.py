@@ -115,7 +115,9 @@ class ReapResult:
     more: bool = False
     """Whether the pass reached its batch limit, so more may remain."""
     lost: tuple[tuple[str, str], ...] = ()
-    """The handler and destination of each attempt whose lease had expired."""
+    """The handler and destination of each attempt whose worker was lost."""
+    interrupted: tuple[tuple[str, str], ...] = ()
+    """The handler and destination of each attempt that a graceful shutdown left unfinished."""
 
 
 class HandlerDefaults(NamedTuple):
@@ -304,7 +306,7 @@ class WorkLedger(Protocol):
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
-        """Record expired leases as ``unknown``/``worker_lost``, and dead-letter deliveries past their maximum age.
+        """Record expired leases as unknown outcomes, and dead-letter deliveries past their maximum age.
 
         ``lost_by(now)`` is called in the transaction, from any thread, with the ledger time. If it returns ``now``, all
         expired leases are reaped. If it returns an earlier time, a lease is reaped only if it had expired by the last

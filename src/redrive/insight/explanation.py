@@ -34,6 +34,7 @@ _FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.HANDLER_TIMEOUT: "timed out",
     Category.RETRY_REQUESTED: "requested a retry",
     Category.WORKER_LOST: "lost its worker",
+    Category.SHUTDOWN: "was interrupted by a deploy or worker shutdown",
     Category.REJECTED: "rejected the delivery permanently",
     Category.CONFIRM_FAILED: "could not confirm the outcome",
 }
@@ -190,6 +191,9 @@ def _last_attempt_text(details: ExplanationInput) -> str:
     last_attempt = details.last
     if last_attempt is None:
         return ""
+    if last_attempt.category == Category.SHUTDOWN:
+        cause = describe_failure(last_attempt.category)
+        return f"{request_count(details.view)}, the last {cause}, because it outlasted the drain time (--drain)"
     source = f"from {details.target} {_format_time(last_attempt.ended_at, details.now)}"
     return (
         f"{request_count(details.view)}, last {format_attempt_result(last_attempt)} "

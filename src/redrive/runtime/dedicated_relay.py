@@ -138,7 +138,7 @@ def _create_relay_duties(
         outcome_writer,
         heartbeat.loss_cutoff,
         app.random,
-        reaped=lambda reap_result: statistics.counts.record_lost(reap_result.lost),
+        reaped=lambda reap_result: statistics.counts.record_lost(reap_result.lost, reap_result.interrupted),
     )
 
     async def report() -> None:

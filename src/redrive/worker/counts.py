@@ -15,7 +15,7 @@ from redrive.domain.gates import blocks_destination
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error, is_tenant_job
 from redrive.domain.histogram import build_histogram
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
-from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
+from redrive.domain.outcome import DRAIN_EXCEEDED, SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, AttemptSample, DestinationTally, EndTally, HandlerTally, JobAttempts
 
 _BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
@@ -66,7 +66,7 @@ class AttemptCounters:
     def _clear(self) -> None:
         self._groups: dict[_GroupKey, _Group] = {}
         """The timings of finished attempts, by handler, destination, retry policy and outcome."""
-        self._lost: Counter[tuple[str, str]] = Counter()
+        self._lost: Counter[tuple[str, str, Outcome]] = Counter()
         """The number of attempts whose worker was lost, by handler and destination."""
 
     def __bool__(self) -> bool:
@@ -90,9 +90,10 @@ class AttemptCounters:
             group = self._groups[group_key] = _Group(outcome, [])
         group.times.append((duration_us, lease.started_at, lease.deadline_at, lease.tenant, lease.seq))
 
-    def record_lost(self, whose: Iterable[tuple[str, str]]) -> None:
-        """Count attempts whose worker was lost, each by its handler and destination."""
-        self._lost.update(whose)
+    def record_lost(self, whose: Iterable[tuple[str, str]], interrupted: Iterable[tuple[str, str]] = ()) -> None:
+        """Count expired leases by (handler, destination): those of lost workers, and those that a shutdown left."""
+        self._lost.update((*target, WORKER_LOST) for target in whose)
+        self._lost.update((*target, DRAIN_EXCEEDED) for target in interrupted)
 
     def destinations(self) -> list[DestinationTally]:
         """Return health statistics for each destination that had relevant outcomes."""
@@ -165,8 +166,8 @@ class AttemptCounters:
                 if outcome.kind not in SUCCESS:
                     failures[handler][category] += len(times)
         succeeded = {handler: len(times_us) - failures[handler].total() for handler, times_us in durations.items()}
-        for (handler, _), count in self._lost.items():
-            failures[handler][WORKER_LOST.category] += count
+        for (handler, _, outcome), count in self._lost.items():
+            failures[handler][outcome.category] += count
         return [
             HandlerTally(
                 handler,
@@ -207,8 +208,8 @@ class AttemptCounters:
                     deadline_at - started_at - duration for duration, started_at, deadline_at, _, _ in times
                 ]
         tallies += [
-            EndTally(*handler_destination, WORKER_LOST.kind, WORKER_LOST.category, count)
-            for handler_destination, count in self._lost.items()
+            EndTally(handler, destination, outcome.kind, outcome.category, count)
+            for (handler, destination, outcome), count in self._lost.items()
         ]
         self._clear()
         return tallies, [AgesLeft(handler, version, ages) for (handler, version), ages in time_to_deadline.items()]

@@ -52,7 +52,10 @@ async def drain(
             async with asyncio.timeout_at(drain_deadline):
                 await slots.freed.wait()
     if slots.running:
-        _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(slots.running))
+        _log.warning(
+            "%d attempts exceeded the drain timeout; their leases will expire. To let them finish, raise --drain",
+            len(slots.running),
+        )
     flush_task = asyncio.create_task(closer.wait_until_empty())
     try:
         await asyncio.wait(

@@ -602,7 +602,7 @@ class Worker:
         """Process expired leases and deliveries. This is a maintenance task."""
 
         def on_reaped(result: ReapResult) -> None:
-            self.tally.counts.record_lost(result.lost)
+            self.tally.counts.record_lost(result.lost, result.interrupted)
             if result.expired_leases:
                 self.burst.reset_idle_timer()  # reaped deliveries may be due again soon, so restart the linger time
             if result.expired_leases or result.expired_ages:
@@ -635,14 +635,17 @@ class Worker:
         loop = asyncio.get_running_loop()
         final_deadline = max(drain_deadline + FINAL_FLUSH_TIMEOUT_S, loop.time() + SHORT_TIMEOUT_S)
         remaining_s = final_deadline - loop.time()
-        await asyncio.gather(
-            asyncio.wait(tasks, timeout=remaining_s),
-            self._slots.abandon(remaining_s),
-            to_daemon_thread(self._heartbeat.stop, remaining_s),
-        )
-        if recorded:
-            with contextlib.suppress(RedriveError, TimeoutError):
-                async with asyncio.timeout_at(final_deadline):
-                    await self.report()
-                    await self._ledger.retire_worker(self.number)
-                    self.retired = True
+
+        async def retire() -> None:
+            await asyncio.gather(
+                asyncio.wait(tasks, timeout=remaining_s), to_daemon_thread(self._heartbeat.stop, remaining_s)
+            )
+            if recorded:
+                with contextlib.suppress(RedriveError, TimeoutError):
+                    async with asyncio.timeout_at(final_deadline):
+                        await self.report()
+                        await self._ledger.retire_worker(self.number)
+                        self.retired = True
+
+        # A cancelled job's slow cleanup must not use up the time to retire, or the worker would count as lost.
+        await asyncio.gather(self._slots.abandon(remaining_s), retire())

@@ -32,7 +32,9 @@ async def reap(
         # Record this worker's own outcomes first, so that a finished attempt is not reaped as lost.
         await closer.wait_for_queued()
         result = await ledger.reap(REAP_BATCH, [random() for _ in range(REAP_BATCH)], routes, lost_by)
-        if result.expired_leases:
-            _log.warning("%d leases had expired: their workers were lost", result.expired_leases)
+        if lost_count := result.expired_leases - len(result.interrupted):
+            _log.warning("%d leases had expired: their workers were lost", lost_count)
+        if result.interrupted:
+            _log.warning("%d attempts were interrupted by a deploy or worker shutdown", len(result.interrupted))
         reaped(result)
         has_more = result.more

@@ -152,7 +152,8 @@ def test_tasks_survive_a_deploy(site: Site, ending: str) -> None:
 
     assert site.settle() == dict.fromkeys(names, "delivered")
     assert (site.count("started"), site.count("finished")) == (Counter(names * 2), Counter(names))
-    assert [site.attempts(name) for name in names] == [["worker_lost", "ok"]] * len(names)
+    category = "worker_lost" if ending == "killed" else "shutdown"
+    assert [site.attempts(name) for name in names] == [[category, "ok"]] * len(names)
     assert site.task_results(*names[:2]) == [["SUCCESSFUL", 2, 1]] * 2
     for name in names[:2]:
         assert any(site.jobs[name] in line and f"shop.probes.{name}" in line for line in site.log.splitlines())

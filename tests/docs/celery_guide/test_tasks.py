@@ -38,7 +38,7 @@ def attempts(box):
 def test_exceptions_are_retried_unless_the_default_policy_has_one_attempt(app, box):
     task = app.task(name="flaky")(lambda: current_context().max_attempts // (current_context().attempt - 1))
     assert task.enqueue().result() == 24
-    with Sandbox(Redrive(task_defaults={"policy": ONCE})) as strict:
+    with Sandbox(Redrive(task_defaults={"max_attempts": 1})) as strict:
         strict.app.task(name="fail")(lambda: 1 / 0).enqueue()
         strict.drain(may_die=True)
         assert attempts(strict) == [1]

@@ -223,6 +223,21 @@ def test_restarted_worker_does_not_inherit_leases(bench: Bench) -> None:
     assert bench.standing(job.seq) is Disposition.WAITING
 
 
+@pytest.mark.parametrize(("stops_after", "category"), [(SECOND, "shutdown"), (LEASE, "worker_lost")])
+def test_lease_that_was_valid_at_a_graceful_stop_is_recorded_as_a_shutdown(
+    bench: Bench, stops_after: int, category: str
+) -> None:
+    job = bench.enqueue()
+    bench.lease()
+    bench.advance(stops_after)
+    bench.run(bench.ledger.retire_worker(bench.worker))
+    bench.advance(LEASE)
+    reaped = bench.reap()
+    assert (len(reaped.interrupted), len(reaped.lost)) == ((1, 0) if category == "shutdown" else (0, 1))
+    assert bench.outcomes(job.seq) == [("unknown", category)]
+    assert (bench.standing(job.seq), bench.attempts(job.seq)[0].flags) == (Disposition.WAITING, 0)
+
+
 # --- age
 
 

@@ -41,7 +41,7 @@ _MAX_BLOCKERS: Final = 4
 _CATEGORY_GROUPS: Final = {
     "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
     "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
-    "No clear response": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost"),
+    "No clear response": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost", "shutdown"),
 }
 """Failure categories grouped by the risk of replaying them. The rest go under ``_OTHER_GROUP``."""
 _OTHER_GROUP: Final = "Handler and other errors"

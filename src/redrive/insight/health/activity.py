@@ -51,6 +51,10 @@ class FleetActivity:
         return {scope: group.at for group in sorted(running, key=lambda group: group.at) for scope in group.scopes}
 
     @cached_property
+    def _handlers(self) -> set[str]:
+        return {handler for worker in self.workers for handler, _ in worker.routes}
+
+    @cached_property
     def _last_finishes(self) -> dict[str, int]:
         return backlog.last_finishes(self._tx, self._now)
 
@@ -64,6 +68,13 @@ class FleetActivity:
     def moved_at(self, handler: str) -> int:
         """Return when an attempt of a handler last started or finished, or 0 if that is unknown."""
         return max(self._last_finishes.get(handler, 0), self.last_starts.get(Gate(GateKind.HANDLER, handler), 0))
+
+    def other_import_name(self, handler: str) -> str | None:
+        """Return the workers' name for a task that they lack, if the names differ only in leading packages."""
+        if "." not in handler or handler in self._handlers:
+            return None
+        matches = (name for name in self._handlers if name.endswith(f".{handler}") or handler.endswith(f".{name}"))
+        return min((name for name in matches if "." in name), default=None)
 
     def is_full(self, group: BacklogGroup) -> bool:
         """Return whether the workers that could run a group have no free slot."""

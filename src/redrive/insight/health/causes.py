@@ -307,6 +307,8 @@ class CauseFinder:
             severity = WARNING
         if (scope := self._unserved(group.handler, group.envelope_version, group.pool)) is not None:
             describe = partial(wording.unserved, group, scope.name if scope.kind == "pool" else None)
+            if worker_name := self.activity.other_import_name(group.handler):
+                describe = partial(wording.imported_differently, group, worker_name)
             yield Cause(BlockerCode.UNSERVED, severity, scope, group.at, describe)
         if not self.activity.workers:
             yield self.without_workers(group.at)._replace(severity=severity)

@@ -106,6 +106,17 @@ def unserved(group: BacklogGroup, pool: str | None) -> Wording:
     return Wording(f"{summary} in pool {pool}", "start one", worker_command([pool]))
 
 
+def imported_differently(group: BacklogGroup, worker_name: str) -> Wording:
+    function = worker_name.rpartition(".")[2]
+    return Wording(
+        f"no running worker executes handler {group.handler}, but one has {worker_name}, "
+        "so the task's module is probably imported by two paths",
+        "use the workers' import path in every process, and to run the waiting jobs, deploy "
+        f'app.task(name="{group.handler}")({function}.function) with the task\'s options; then compare the names',
+        "redrive worker versions",
+    )
+
+
 def hanging(hang: Hang, tenant: str | None) -> Wording:
     state = "in a busy loop" if hang.is_looping else "making no progress"
     if hang.blocks_loop or hang.past_timeout:

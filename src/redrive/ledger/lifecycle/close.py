@@ -29,7 +29,7 @@ from redrive.domain.delivery import (
 from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.handlers import is_http_job
 from redrive.domain.metrics import WorkerCounter
-from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
+from redrive.domain.outcome import DRAIN_EXCEEDED, UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
@@ -281,7 +281,7 @@ def _apply_decision(
         late_flag = (
             Flag.LATE if row.leased_until is not None and now >= row.leased_until and worker == row.leased_by else 0
         )
-        if completion.outcome is WORKER_LOST:
+        if completion.outcome is WORKER_LOST or completion.outcome is DRAIN_EXCEEDED:
             late_flag = 0
         assert row.started_at is not None  # always set while leased
         stored_completion = completion._replace(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
 from redrive.domain.handlers import executor_of, runs_user_code
-from redrive.domain.outcome import WORKER_LOST, Category
+from redrive.domain.outcome import DRAIN_EXCEEDED, WORKER_LOST, Category, Outcome
 from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle import deadlines
@@ -48,11 +48,12 @@ def reap(
     handlers = {handler for handler, _ in known}
     age_stopping_pauses = pauses.age_stopping_pauses(tx)
     extended_count = 0
-    lost_targets: list[tuple[str, str]] = []
+    targets: dict[Outcome, list[tuple[str, str]]] = {WORKER_LOST: [], DRAIN_EXCEEDED: []}
 
     def reap_lost(index: int, lease: Row) -> None:
-        if (row := _record_loss(tx, now, lease, u[index % len(u)])) is not None:
-            lost_targets.append((row.handler, row.destination))
+        outcome = _outcome_of(tx, lease)
+        if (row := _record_loss(tx, now, lease, outcome, u[index % len(u)])) is not None:
+            targets[outcome].append((row.handler, row.destination))
 
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
@@ -70,7 +71,11 @@ def reap(
     lease_count = _process_expired(tx, sql("reap_leases"), cutoff, limit, reap_lost)
     aged_count = _process_expired(tx, sql("reap_ages"), now, limit, expire_aged)
     return ReapResult(
-        lease_count, aged_count - extended_count, more=limit in (lease_count, aged_count), lost=tuple(lost_targets)
+        lease_count,
+        aged_count - extended_count,
+        more=limit in (lease_count, aged_count),
+        lost=tuple(targets[WORKER_LOST]),
+        interrupted=tuple(targets[DRAIN_EXCEEDED]),
     )
 
 
@@ -78,7 +83,7 @@ def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
     """Record one delivery's running attempt as lost, if its lease expires by the time ``expired_by``."""
     tx.rows(sql("state_find"), (seq,))  # locks the row
     for lease in tx.rows(sql("reap_lease"), (seq, expired_by)):
-        _record_loss(tx, now, lease, 0.0)
+        _record_loss(tx, now, lease, _outcome_of(tx, lease), 0.0)
 
 
 def abandon(tx: Tx, now: int, seqs: Sequence[int], actor: str, reason: str) -> None:
@@ -90,14 +95,22 @@ def abandon(tx: Tx, now: int, seqs: Sequence[int], actor: str, reason: str) -> N
             reap_lease(tx, now, delivery.seq, sys.maxsize)
 
 
-def _record_loss(tx: Tx, now: int, lease: Row, jitter_sample: float) -> StateRow | None:
-    """Record a lost worker's attempt as having an unknown outcome, and return the delivery's new state."""
+def _outcome_of(tx: Tx, lease: Row) -> Outcome:
+    """Return the outcome of an expired lease.
+
+    A stopping worker cannot record this itself: its threads run until the process exits, and a retry could overlap.
+    """
+    return DRAIN_EXCEEDED if tx.rows(sql("reap_was_shut_down"), (lease[0],)) else WORKER_LOST
+
+
+def _record_loss(tx: Tx, now: int, lease: Row, outcome: Outcome, jitter_sample: float) -> StateRow | None:
+    """Record the unknown outcome of an attempt that no worker will finish, and return the delivery's new state."""
     seq, fence, generation, attempt, started_at, deferrals, worker = lease
     completion = AttemptCompletion(
-        seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, jitter_sample, max(0, now - started_at)
+        seq, fence, generation, attempt, started_at, deferrals, outcome, jitter_sample, max(0, now - started_at)
     )
     close_one(tx, now, worker, completion)
-    if (row := lock_state(tx, seq)) is not None:
+    if (row := lock_state(tx, seq)) is not None and outcome is WORKER_LOST:
         _mark_for_isolation(tx, seq, generation, row)
     return row
 

@@ -27,6 +27,11 @@ LIMIT ?2 OFFSET ?3
 SELECT seq, fence, generation, attempt, started_at, deferrals, leased_by FROM {schema}.delivery_state
 WHERE seq = $1::bigint AND disposition + 0 = 1 AND leased_until <= $2::bigint
 
+-- name: reap_was_shut_down
+-- A row if a lease's worker reported its own shutdown, which also sets seen_at, while the lease was valid. $1 seq
+SELECT 1 FROM {schema}.delivery_state s JOIN {schema}.worker w ON w.worker = s.leased_by
+WHERE s.seq = $1::bigint AND w.stopped_at <= w.seen_at AND w.stopped_at < s.leased_until
+
 -- name: reap_ages (postgres)
 -- Waiting deliveries past their maximum age. $1 now $2 limit $3 offset
 SELECT s.seq, d.envelope_version

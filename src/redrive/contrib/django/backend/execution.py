@@ -31,6 +31,7 @@ _LOOKUP_INTERVAL: Final = "30s"
 """An unknown task is postponed before it is dead-lettered, because a deployment may be replacing the workers."""
 _INTERRUPTIONS: Final[Mapping[str, str]] = {
     Category.WORKER_LOST: "its worker was lost",
+    Category.SHUTDOWN: "its worker was shut down",
     Category.CONNECTION_LOST: "its database was unavailable",
 }
 _log = logging.getLogger("redrive.django")
