@@ -39,6 +39,9 @@ _OMITTED_TENANT = dict.fromkeys(
     ("Redrive.recover tenant", "Client.recover tenant"),
     "the default still selects every tenant, but is a sentinel so that an explicit None is noticed",
 )
+_ANY_SUBJECT = dict.fromkeys(
+    ("Redrive.show", "Client.show"), "returns the same values, annotated Any because the ID's value selects the class"
+)
 ON_PURPOSE: dict[str, str] = {
     **_SAME_AS_ENQUEUE,
     **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
@@ -56,7 +59,7 @@ ON_PURPOSE: dict[str, str] = {
 
 def allowed_changes(version: str) -> set[str]:
     """Return the signatures that have changed on purpose since a build."""
-    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT}
+    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT}
     return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
 
