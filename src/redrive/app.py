@@ -26,6 +26,7 @@ from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
+from redrive.runtime.engine_binding import EngineBinding, sharing_engine
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
@@ -80,7 +81,16 @@ _RETENTION_NOTE = (
 
 
 @constructor_reports_wrong_types
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, EraseTenantMixin, VerbsMixin, AdoptionMixin):
+class Redrive(
+    TaskRegistry,
+    QueueRegistry,
+    WebhookRegistry,
+    BatchRegistry,
+    EngineBinding,
+    EraseTenantMixin,
+    VerbsMixin,
+    AdoptionMixin,
+):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
@@ -88,7 +98,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     ``redrive.toml``.
 
     Args:
-        ledger: URL of the SQLite or PostgreSQL database.
+        ledger: URL of the SQLite or PostgreSQL database. To choose it later, use :meth:`bind`.
         environment: Environment name, which must match the one stored in the ledger.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         worker: Worker settings, such as concurrency and lease duration.
@@ -228,6 +238,11 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         if self._cleanup_policies is not None:
             self._cleanup_policies.close()
         super().close()
+
+    def _move_ledger(self, url: str) -> None:
+        super()._move_ledger(url)
+        if self._cleanup_policies is not None:
+            self._cleanup_policies._create_services()
 
     def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
         """Refuse a job that names another tenant's webhook destination, against which its failures would count."""
@@ -501,6 +516,8 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
     ) -> BurstResult | None:
         """Run a worker in the current event loop, without installing signal handlers.
 
+        After :meth:`bind`, its default slots leave half of the engine's pool to the rest of the process.
+
         Args:
             until_idle: Exit when no deliveries are left, including future retries.
             burst: Exit when nothing is due or running in this worker.
@@ -515,5 +532,5 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Erase
         """
         from redrive.runtime.runner import work
 
-        with selecting_pools(self, pool):
+        with selecting_pools(self, pool), sharing_engine():
             return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)

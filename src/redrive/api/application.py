@@ -189,7 +189,7 @@ class Api:
         self._quota.charge(actor)
         # Each user gets a cached copy of the application that records them as the producer of their enqueues.
         app = self._apps_by_actor.get(actor)
-        if app is None or app.ledger is not self._app.ledger:
+        if app is None or app.url != self._app.url or app.ledger is not self._app.ledger:
             if len(self._apps_by_actor) >= 1_000:
                 self._apps_by_actor.clear()
             app = self._apps_by_actor[str(actor)] = self._app.attributed_to("api", f"api:{actor}"[:200].rstrip())

@@ -24,7 +24,7 @@ from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug, tenant_name
-from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.errors import ConfigError, Conflict, InvalidInput, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -117,7 +117,10 @@ class Producer(ReportsWrongTypes):
             raise ConfigError("max_payload_bytes must be 1 byte to 256 MiB", param="max_payload_bytes")
         if producer is not None:
             check_label(producer, "producer")
-        self.url = ledger
+        self._initial_url = ledger
+        self._set_url(ledger)
+        self._ledger_pins: set[object] = set()
+        """One entry for each running worker."""
         self.environment = environment
         self.max_payload_bytes = max_payload_bytes
         self.path = check_slug(path, "path")  # the interface recorded for enqueues, such as "api"
@@ -142,6 +145,7 @@ class Producer(ReportsWrongTypes):
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._open_lock = PatchSafeLock()
         self.rejections = RejectionCounter()
+        self._ledger_pins = set()
         opening.reset_after_fork(self._locate())
         if self.producer == self._process_name:
             self.producer = self._process_name = _process_name()
@@ -170,12 +174,42 @@ class Producer(ReportsWrongTypes):
 
     @property
     def url(self) -> str:
-        """The ledger's URL, as configured."""
+        """The ledger's URL, as configured. Assigning another closes the ledger, or raises while a worker runs."""
         return self._url
 
     @url.setter
     def url(self, url: str) -> None:
-        self._set_url(url)
+        self._change_url(url)
+
+    def _change_url(self, url: str) -> None:
+        if url == self._url and (self._ledger is not None or self._ledger_pins):
+            return
+        if self._ledger_pins:
+            raise Conflict(
+                f"cannot change the ledger's URL while a worker in this process uses {opening.redact_url(self._url)}",
+                param="ledger",
+                hint="call bind() or set the URL before the worker starts, or stop the worker first",
+            )
+        self._move_ledger(url)
+
+    @contextlib.contextmanager
+    def _pinning_ledger(self) -> Iterator[None]:
+        """Refuse changes of the ledger's URL during the block."""
+        self._ledger_pins.add(pin := object())
+        try:
+            yield
+        finally:
+            self._ledger_pins.discard(pin)
+
+    def _move_ledger(self, url: str) -> None:
+        """Close the ledger, drop everything cached from it, and use ``url`` from now on."""
+        self.rejections = RejectionCounter()  # or close() would open the previous ledger to write their counts
+        self.close()
+        with self._open_lock:
+            self._set_url(url)
+        if self._ledger is not None:  # another thread has reopened it
+            self.close()
+        self._fan_out = None
 
     def _set_url(self, url: str) -> None:
         self._url = url
@@ -220,6 +254,10 @@ class Producer(ReportsWrongTypes):
     def ledger(self) -> Ledger:
         """The ledger, opened on first access. Raises :class:`~redrive.errors.LedgerError` if it cannot be opened."""
         fork.check()
+        if self._original is not None and self._original._url != self._url:
+            raise Conflict(
+                "the application has changed its ledger since this copy was made", hint="call attributed_to() again"
+            )
         ledger = self._ledger
         if ledger is None:
             # Prevent two threads from both opening it, and a fork from interrupting its imports.

@@ -375,12 +375,16 @@ class HandlerRegistry(Producer):
             (job.isolate or not job.is_async) and self._worker.runs(job.name, job.django_queues)
             for job in self._handlers.values()
         )
-        return with_selected_pools(self, self._worker.for_threads() if is_threaded else self._worker)
+        return with_selected_pools(self, self._fit_slots(self._worker.for_threads() if is_threaded else self._worker))
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:
         """Replace the settings. Workers that are already running are not affected."""
-        self._worker = settings
+        self._worker = settings._unfitted()
+
+    def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
+        """Lower the default slots to the size of the application's connection pool, if it is known."""
+        return settings
 
     @property
     def results(self) -> Results:
@@ -422,6 +426,6 @@ class HandlerRegistry(Producer):
 
     def _threads(self) -> Threads:
         if self._pool is None:
-            settings = self.worker_settings
+            settings = self.worker_settings._unfitted()  # workers with different shares of a pool use these threads
             self._pool = Threads(settings.thread_limit + settings.overflow_slots, "redrive-job")
         return self._pool

@@ -173,7 +173,9 @@ async def work(
     if solo is None:
         isolation.check_not_in_child()
     stop, hooks = stop or asyncio.Event(), HookRunner(app)
-    async with hooks.running(stop):
+    async with contextlib.AsyncExitStack() as stack:
+        stack.enter_context(app._pinning_ledger())
+        await stack.enter_async_context(hooks.running(stop))
         if stop.is_set():
             return None  # the start hooks may not have finished
         if solo is None:

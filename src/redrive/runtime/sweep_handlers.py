@@ -68,6 +68,11 @@ class CleanupPolicies(ReportsWrongTypes):
         self._has_sweep_handler = False
         self._targets = SweptDatabases(lambda: app.place)
         """The databases that the policies delete from. The default is the ledger's own."""
+        self._create_services()
+
+    def _create_services(self) -> None:
+        """Create the services, whose caches are valid for only one ledger."""
+        app = self._app
         self.known = KnownPolicies(self._policies, self._targets, lambda: app.ledger)
         self.sweeps = Sweeps(
             self._policies,

@@ -162,7 +162,7 @@ class Worker:
             random=random,
             account=account,
             spare=0 if solo or webhook_slots else settings.spare,
-            webhooks=WebhookSlots(webhook_slots, settings.slots) if webhook_slots else None,
+            webhooks=WebhookSlots(webhook_slots, settings._unfitted().slots) if webhook_slots else None,
         )
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
         self._prefetcher = self._planner.prefetcher

@@ -20,6 +20,13 @@ class _DefaultValue(int):
     """A default value, distinguishable from the same number set explicitly."""
 
 
+class _FittedSlots(_DefaultValue):
+    """A default number of slots that was lowered to fit a connection pool."""
+
+    original: int
+    overflow: int
+
+
 SLOTS: Final = _DefaultValue(100)
 SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
@@ -40,6 +47,7 @@ class WorkerSettings:
         slots: Maximum concurrent attempts. Without ``prefetch``, it also bounds the attempts lost in a crash. Defaults
             to 100, or to 16 if any handler is sync and ``threads`` is not set. If you set it, webhooks count too: see
             ``webhook_slots``. While long jobs fill the default slots, other jobs can use a quarter more.
+            ``Redrive.bind`` lowers the default to fit the engine's pool.
         lease_s: Lease duration, 30 s by default. Leases are extended after a third of this time. Other workers detect a
             dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
         reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
@@ -202,6 +210,20 @@ class WorkerSettings:
         """Return these settings with another slot count, which is treated as a default rather than as set."""
         return replace(self, slots=_DefaultValue(slots))
 
+    def _fitted_to(self, connections: int, *, overflow: int = 0) -> WorkerSettings:
+        """Lower the default slots so that each job has one of ``connections``, up to ``overflow`` in overflow slots."""
+        connections = max(connections, self.threads or 0)
+        if not self.has_default_slots or self.slots + self.overflow_slots <= connections:
+            return self
+        overflow = min(overflow, self.overflow_slots)
+        slots = _FittedSlots(min(self.slots, connections - overflow))
+        slots.original, slots.overflow = self.slots, overflow
+        return replace(self, slots=slots)
+
+    def _unfitted(self) -> WorkerSettings:
+        """Undo :meth:`_fitted_to`, for work that does not use the connection pool."""
+        return replace(self, slots=self.slots.original) if isinstance(self.slots, _FittedSlots) else self
+
     @property
     def has_default_slots(self) -> bool:
         """Whether ``slots`` was left unset."""
@@ -232,6 +254,8 @@ class WorkerSettings:
     @property
     def overflow_slots(self) -> int:
         """The number of extra slots for other jobs while long ones occupy the default ``slots``."""
+        if isinstance(self.slots, _FittedSlots):
+            return self.slots.overflow
         is_default = self.slots is SLOTS or self.slots is SYNC_HANDLER_SLOTS
         return self.slots // 4 if is_default and self.threads is None and self.spare_slots is None else 0
 

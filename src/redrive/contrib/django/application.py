@@ -15,8 +15,9 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
 from redrive.app import Redrive
+from redrive.config.database_urls import sqlite_url
 from redrive.contrib.django.conf import Config, check_keys, read_config
-from redrive.contrib.django.databases import is_testing, ledger_url, postgres_url, sqlite_url, temporary_database
+from redrive.contrib.django.databases import is_testing, ledger_url, postgres_url, temporary_database
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
@@ -25,7 +26,6 @@ from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.operations.results import Results
 from redrive.producer.job_spec import JobSpec
-from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job
 from redrive.worker.settings import WorkerSettings
 
@@ -76,14 +76,8 @@ class DjangoRedrive(Redrive):
         """This thread's Django connection to the ledger's database."""
         return connections[self.config.database]
 
-    @property
-    def worker_settings(self) -> WorkerSettings:
-        """The settings for this application's workers. The default number of slots fits Django's connection pools."""
-        return fit_to_pools(super().worker_settings)
-
-    @worker_settings.setter
-    def worker_settings(self, settings: WorkerSettings) -> None:
-        self._worker = settings
+    def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
+        return fit_to_pools(settings)
 
     def _prepare_connections(self) -> None:
         """Configure Django's database connections for the number of job threads that this worker will use."""
@@ -110,9 +104,8 @@ class DjangoRedrive(Redrive):
 
     @url.setter
     def url(self, url: str) -> None:
-        if url:  # settle the default first, so that it does not replace this URL later
-            self._follow_database()
-        self._set_url(url)
+        self._follow_database()  # settle the default first, so that it does not replace this URL later
+        self._change_url(url)
 
     @property
     def place(self) -> str:
@@ -154,9 +147,7 @@ class DjangoRedrive(Redrive):
             shared_url = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
             if shared_url is not None and opening.is_postgres(shared_url):
                 opening.set_url_source(shared_url, self._current_postgres_url)
-            self.rejections = RejectionCounter()  # or close() would write their counts to the previous ledger
-            self.close()
-            self._set_url(shared_url or sqlite_url(temporary_database()))
+            self._move_ledger(shared_url or sqlite_url(temporary_database()))
             # Record the state last, so that a child forked by another thread meanwhile starts again.
             self._shared_url, self._last_database_state = shared_url, state
             if shared_url is None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import re
 import secrets
 import sys
 import tempfile
@@ -11,8 +9,8 @@ from collections.abc import Mapping
 from multiprocessing.util import Finalize
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, unquote, urlencode, urlsplit
 
+from redrive.config.database_urls import libpq_parameters, libpq_url, sqlite_file, sqlite_url
 from redrive.errors import ConfigError
 
 
@@ -27,31 +25,16 @@ def ledger_url(connection: Any, parameters: Mapping[str, str]) -> str | None:
         )
     if connection.is_in_memory_db():
         return None
-    name = str(connection.settings_dict["NAME"])
-    return sqlite_url(Path(unquote(urlsplit(name).path) if name.startswith("file:") else name))
-
-
-def sqlite_url(path: Path) -> str:
-    """Return the URL of a ledger in a SQLite file."""
-    return f"sqlite:///{quote(str(path.absolute()))}"
+    return sqlite_url(sqlite_file(str(connection.settings_dict["NAME"])))
 
 
 def postgres_url(connection: Any, parameters: Mapping[str, str]) -> str:
     """Return the URL of a ledger in a PostgreSQL database, with the backend's current connection parameters."""
-    query = {
-        name: str(value)
-        for name, value in connection.get_connection_params().items()
-        if isinstance(value, str | int | os.PathLike) and name != "prepare_threshold"  # the rest is not for libpq
-    }
-    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
-        query["options"] = query.get("options", "") + " -c role=" + re.sub(r"[\\\s]", r"\\\g<0>", role)
-    query.update(parameters)
-    if not (database := query.pop("dbname", None)):
+    role = connection.settings_dict["OPTIONS"].get("assume_role")
+    query = {**libpq_parameters(connection.get_connection_params(), {"role": role} if role else {}), **parameters}
+    if not query.get("dbname"):
         raise ConfigError(f"DATABASES[{connection.alias!r}] has no NAME", hint="set NAME, also if you use a service")
-    host = ""
-    if re.fullmatch(r"[\w.-]+", query.get("host", "")):  # sockets, IPv6 addresses and lists stay in the query
-        host = ":".join(query.pop(name) for name in ("host", "port") if name in query)
-    return f"postgresql://{host}/{quote(database, safe='')}?{urlencode(query, quote_via=quote)}"
+    return libpq_url(query)
 
 
 def is_testing() -> bool:

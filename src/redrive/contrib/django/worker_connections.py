@@ -17,10 +17,9 @@ _log = logging.getLogger("redrive.django")
 
 def fit_to_pools(settings: WorkerSettings) -> WorkerSettings:
     """Lower the default number of slots to the smallest configured pool size, so that no job waits for a connection."""
-    needed = settings.slots + settings.overflow_slots
-    smallest = min(filter(None, map(pool_size, connections.settings.values())), default=needed)
-    is_default = settings.slots is SYNC_HANDLER_SLOTS
-    return settings.with_default_slots(min(smallest, settings.slots)) if is_default and smallest < needed else settings
+    smallest = min(filter(None, map(pool_size, connections.settings.values())), default=None)
+    # Async jobs have their own limit on sessions.
+    return settings._fitted_to(smallest) if smallest and settings.slots is SYNC_HANDLER_SLOTS else settings
 
 
 def prepare_connections(job_threads: int) -> None:

@@ -237,9 +237,12 @@ class PostgresUrl:
             # Keep the database: after a test run, Django's settings name the real database again.
             return f"{PostgresUrl.parse(source()).conninfo}&dbname={quote(database, safe='')}"
         except Exception as exc:
+            if isinstance(exc, ConfigError) and exc.param == "engine":
+                raise
             raise LedgerUnavailable(
                 f"cannot connect to {self}: reading the current credentials raised {type(exc).__name__}",
-                hint="to see the error, which may contain a secret, call Django's connection.get_connection_params()",
+                hint="to see the error, which may contain a secret, call Django's connection.get_connection_params() "
+                "or the bound engine's connect()",
             ) from None
 
     def __str__(self) -> str:

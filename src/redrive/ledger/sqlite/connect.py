@@ -63,7 +63,7 @@ def path_of(url: str) -> Path:
         raise ConfigError(
             "a SQLite ledger URL must name a file; :memory: and query parameters are not supported",
             param="ledger",
-            hint="use sqlite:///file.db; in tests, use a file in a temporary directory",
+            hint="use sqlite:///file.db; in tests, use redrive.testing.Sandbox or a file in a temporary directory",
         )
     return Path(text)
 

@@ -1,0 +1,76 @@
+"""Binding an application to a SQLAlchemy engine."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final
+
+from redrive.ledger import opening
+from redrive.runtime.registry import HandlerRegistry
+from redrive.worker.settings import WorkerSettings
+
+if TYPE_CHECKING:
+    from sqlalchemy import Engine
+    from sqlalchemy.ext.asyncio import AsyncEngine
+
+_SHARES_ENGINE: Final = ContextVar("redrive_shares_engine", default=False)
+
+
+@contextlib.contextmanager
+def sharing_engine() -> Iterator[None]:
+    """Make a worker that runs in this context leave half of the engine's pool to the rest of its process."""
+    token = _SHARES_ENGINE.set(True)
+    try:
+        yield
+    finally:
+        _SHARES_ENGINE.reset(token)
+
+
+class EngineBinding(HandlerRegistry):
+    """The part of :class:`~redrive.app.Redrive` that follows a SQLAlchemy engine."""
+
+    _bound_engine: Engine | AsyncEngine | None = None
+    _max_connections: int | None = None
+    _pending_url: str | None = None
+    """The bound engine's ledger URL, while a sandbox keeps it from applying."""
+
+    def bind(self, engine: Engine | AsyncEngine, *, ledger_parameters: Mapping[str, str] | None = None) -> None:
+        """Keep the ledger in a SQLAlchemy engine's database, and fit the default slots to the engine's pool.
+
+        This replaces the URL passed to ``Redrive()``, apart from its ``schema``, and any earlier binding. It opens no
+        connection and does not create the ledger. A test's sandbox keeps its own ledger until it exits.
+
+        Args:
+            engine: A sync or async engine that uses psycopg, psycopg2, asyncpg, pysqlite or aiosqlite.
+            ledger_parameters: Additions to a PostgreSQL ledger's URL, such as ``{"schema": "jobs"}``.
+
+        Raises:
+            ConfigError: The ledger cannot connect in the same way as the engine.
+            Conflict: A worker in this process is using another ledger URL.
+        """
+        from redrive.config.sqlalchemy_engine import read_engine
+
+        database = read_engine(engine, self._initial_url, ledger_parameters or {})
+        if database.url_source is not None:
+            opening.set_url_source(database.url, database.url_source)
+        if self.is_sandboxed:
+            self._pending_url = database.url
+        else:
+            self.url = database.url
+        self._bound_engine, self._max_connections = engine, database.max_connections
+
+    def _apply_pending_binding(self) -> None:
+        """Follow an engine that was bound inside a sandbox, which has now restored the previous URL."""
+        if self._pending_url is not None:
+            self.url, self._pending_url = self._pending_url, None
+
+    def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
+        connections = self._max_connections
+        jobs = (job for job in self._handlers.values() if settings.runs(job.name, job.django_queues))
+        if connections is None or all(job.isolate for job in jobs):  # an isolated process has its own pool
+            return settings
+        if _SHARES_ENGINE.get():
+            connections = max(1, connections // 2)
+        return settings._fitted_to(connections, overflow=connections // 5)
