@@ -321,11 +321,16 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
     ):
         configured = getattr(settings, setting)
         if settings.is_set(setting) and not is_same(configured, app_value):
+            hint = f"pass the same {setting} to Redrive(), or remove the {setting} setting"
+            if setting == "ledger" and app._bound_engine is not None:
+                hint = "remove the ledger setting, because the ledger follows the engine passed to bind()"
+            elif setting == "ledger":
+                hint += "; if a factory calls bind(), point --app at a module that calls the factory"
             raise ConfigError(
                 f"{settings.origin(setting)} sets {setting} {display(configured)}, "
                 f"but {name} uses {display(app_value)}",
                 param=setting,
-                hint=f"pass the same {setting} to Redrive(), or remove the {setting} setting",
+                hint=hint,
             )
         if not settings.is_set(setting):
             settings = settings.with_value(setting, app_value, name)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final
 
+from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.settings import WorkerSettings
@@ -15,7 +17,9 @@ if TYPE_CHECKING:
     from sqlalchemy import Engine
     from sqlalchemy.ext.asyncio import AsyncEngine
 
+_DEFAULT_LEDGER: Final = "sqlite:///redrive.db"
 _SHARES_ENGINE: Final = ContextVar("redrive_shares_engine", default=False)
+_log = logging.getLogger("redrive.ledger")
 
 
 @contextlib.contextmanager
@@ -26,6 +30,16 @@ def sharing_engine() -> Iterator[None]:
         yield
     finally:
         _SHARES_ENGINE.reset(token)
+
+
+def _warn_if_replaced(configured_url: str, bound_url: str) -> None:
+    with contextlib.suppress(ConfigError):  # an in-memory database or a placeholder is not a ledger
+        if not opening.is_same_ledger(configured_url, bound_url):
+            _log.warning(
+                "bind() replaced the ledger %s with %s; existing jobs do not move",
+                opening.redact_url(configured_url),
+                opening.redact_url(bound_url),
+            )
 
 
 class EngineBinding(HandlerRegistry):
@@ -58,7 +72,9 @@ class EngineBinding(HandlerRegistry):
         if self.is_sandboxed:
             self._pending_url = database.url
         else:
-            self.url = database.url
+            previous_url, self.url = self.url, database.url
+            if self._bound_engine is None and previous_url != _DEFAULT_LEDGER:
+                _warn_if_replaced(previous_url, database.url)
         self._bound_engine, self._max_connections = engine, database.max_connections
 
     def _apply_pending_binding(self) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Lease
-from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, runs_user_code
+from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, is_http_job, runs_user_code
 from redrive.domain.pools import handler_of
 from redrive.domain.ports import ClaimResult, Prefetch
 from redrive.worker.batch_size import BatchSize
@@ -79,7 +79,7 @@ class ClaimPlanner:
         built_in_routes = tuple(route for route in routes if not runs_user_code(route[0]))
         self._spare_routes = built_in_routes if settings.spare_slots is None else routes
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
-        self._max_size = max(SMALL_CLAIM, settings.slots // 2)
+        self._max_size = max(SMALL_CLAIM, settings._unfitted().slots // 2)
         self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
         self.prefetcher = Prefetcher(slots, settings.slots)
         """Holds the prefetched jobs. Without the ``prefetch`` setting it observes nothing, so its target stays 0."""
@@ -132,7 +132,11 @@ class ClaimPlanner:
         )
         if plan is None or self.is_pausing:
             return None
-        if self._was_full and not self._last_plan.partial and plan.size < self._settings.slots // 2:
+        if (
+            self._was_full
+            and not self._last_plan.partial
+            and plan.size < (self._settings.slots + self._slots.http_only) // 2
+        ):
             bulk = self._plan(starting_count, bulk=True)
             if bulk is not None and bulk.size > plan.size and not self._is_drained(bulk):
                 return bulk
@@ -207,6 +211,10 @@ class ClaimPlanner:
             routes = [route for route in routes if handler_of(route) not in overflow.excluded_handlers]
             excluded += overflow.excluded_tenants
             omitted.add(_JOBS)
+        elif not bulk and (http_capacity := self._http_capacity(routes) - starting_count) > 0:
+            size_limits.append(http_capacity)
+            routes = [route for route in routes if not runs_user_code(route[0])]
+            omitted.add(_JOBS)
         else:
             routes = [route for route in routes if route[0] == WEBHOOK]
             omitted.add(_JOBS)
@@ -243,7 +251,9 @@ class ClaimPlanner:
         jobs = (
             entry
             for entry in slots.running.values()
-            if entry.lease.handler != WEBHOOK and entry not in slots.stuck.entries
+            if entry.lease.handler != WEBHOOK
+            and entry not in slots.stuck.entries
+            and not (slots.http_only and is_http_job(entry.lease.handler))
         )
         room = overflow_room(
             jobs, settings.slots, settings.overflow_slots, sorted({*map(handler_of, self.routes())} - {WEBHOOK})
@@ -253,6 +263,11 @@ class ClaimPlanner:
     def _job_capacity(self) -> int:
         """Return how many jobs can start: the free slots, or fewer if other worker processes are less busy."""
         return min(self._slots.free, self._sibling_room())
+
+    def _http_capacity(self, routes: Routes) -> int:
+        """Return how many HTTP jobs on ``routes`` can start outside the regular slots."""
+        free = self._slots.free_http_only
+        return min(free, self._sibling_room()) if free and any(is_http_job(name) for name, _ in routes) else 0
 
     def _sibling_room(self) -> int:
         """Return how many jobs this process may claim before it must leave them to less busy ones."""

@@ -151,6 +151,7 @@ class Worker:
         """The routes to claim from, which change as pools are discovered."""
         self._pool_priority = None if pools is None else PoolPriority(pools)
         pool_names = None if pools is None else settings.pools
+        self._unfitted_slots = settings._unfitted().slots
         self._slots = Slots(
             settings.slots,
             ledger,
@@ -162,7 +163,8 @@ class Worker:
             random=random,
             account=account,
             spare=0 if solo or webhook_slots else settings.spare,
-            webhooks=WebhookSlots(webhook_slots, settings._unfitted().slots) if webhook_slots else None,
+            http_only=self._unfitted_slots - settings.slots,
+            webhooks=WebhookSlots(webhook_slots, self._unfitted_slots) if webhook_slots else None,
         )
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
         self._prefetcher = self._planner.prefetcher
@@ -533,7 +535,7 @@ class Worker:
                 return ClaimPlan(1, routes) if can_claim else None
         if self._is_isolated_child and outcome_writer.backlog:
             return None  # a crash in the next attempt must not lose the previous outcome
-        if outcome_writer.backlog > 2 * (self._settings.slots + self._prefetcher.target) or not outcome_writer.healthy:
+        if outcome_writer.backlog > 2 * (self._unfitted_slots + self._prefetcher.target) or not outcome_writer.healthy:
             return None
         return self._planner.plan(starting_count)
 

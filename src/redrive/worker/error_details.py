@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import functools
 import inspect
+import itertools
 import os
+import sys
 from collections.abc import Callable
 from pathlib import PurePath
 from types import CodeType
@@ -17,6 +19,11 @@ MAX_MESSAGE: Final = 500
 MAX_LOCATION: Final = 200
 _STANDARD_LIBRARY: Final = PurePath(os.__file__).parent
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+POOL_TIMEOUT_ADVICE: Final = (
+    "SQLAlchemy's pool had no free connection: lower the worker's slots (--slots), enlarge the pool, or call "
+    "app.bind(engine), which fits the default slots to the pool"
+)
+_MAX_CAUSES: Final = 20
 
 
 class InvalidArguments(Permanent):
@@ -68,6 +75,20 @@ def application_path(filename: str, parent: str, package: str) -> str | None:
     if top_package == "redrive" or is_generated or (is_library and top_package != package):
         return None
     return PurePath(*parent.split("."), file.name).as_posix()
+
+
+def is_pool_timeout(exc: BaseException) -> bool:
+    """Return whether an exception is, contains or was raised from the timeout of a SQLAlchemy pool."""
+    timeout_type = getattr(sys.modules.get("sqlalchemy.exc"), "TimeoutError", ())
+    errors = [exc]
+    for error in itertools.islice(errors, _MAX_CAUSES):  # causes can form a cycle
+        if isinstance(error, timeout_type):
+            return True
+        if isinstance(error, BaseExceptionGroup):
+            errors += error.exceptions
+        if error.__cause__ is not None:
+            errors.append(error.__cause__)
+    return False
 
 
 def message_of(exc: BaseException) -> str | None:

@@ -44,7 +44,14 @@ from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
-from redrive.worker.error_details import InvalidArguments, message_of, package_of
+from redrive.worker.error_details import (
+    MAX_MESSAGE,
+    POOL_TIMEOUT_ADVICE,
+    InvalidArguments,
+    is_pool_timeout,
+    message_of,
+    package_of,
+)
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
     NOT_RETRIED,
@@ -445,6 +452,8 @@ class JobHandler:
         message = message_of(exc) if self._store_error_message and has_message else None
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
+        elif is_pool_timeout(exc):  # the advice contains no personal data, so it is always stored
+            message = f"{POOL_TIMEOUT_ADVICE}. {message or ''}".rstrip()[:MAX_MESSAGE]
         location, stack = capture(exc, self._package_of_error(exc))
         if outcome is HANDLER_FAILED and message is None:
             return _unhandled_outcome(error, location, stack)
@@ -459,6 +468,8 @@ class JobHandler:
 
     def _log_failure(self, level: int, context: Context, message: str, exc: BaseException | None = None) -> None:
         if _log.isEnabledFor(level):
+            if exc is not None and is_pool_timeout(exc):
+                message = f"{message}; {POOL_TIMEOUT_ADVICE}"
             _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, message, exc_info=exc)
 
     async def _run_confirm(

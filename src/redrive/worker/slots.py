@@ -13,7 +13,7 @@ from typing import Final
 
 from redrive import logs, tracing
 from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
-from redrive.domain.handlers import WEBHOOK, executor_of, runs_user_code
+from redrive.domain.handlers import WEBHOOK, executor_of, is_http_job, runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
     OWN_FAULT,
@@ -44,7 +44,7 @@ class Slots:
     ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
     blocking call that extends all leases in :meth:`held_leases`. ``random`` returns a float in [0, 1) for retry jitter.
     ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
-    use those slots instead of the regular ones.
+    use those slots instead of the regular ones. HTTP jobs fill the ``http_only`` slots before the regular ones.
     """
 
     def __init__(
@@ -59,6 +59,7 @@ class Slots:
         random: Callable[[], float],
         account: Account | None,
         spare: int = 0,
+        http_only: int = 0,
         webhooks: WebhookSlots | None = None,
         ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
     ) -> None:
@@ -67,6 +68,9 @@ class Slots:
         """Extra slots for other destinations when slow ones occupy all ``count`` regular slots."""
         self.webhooks = webhooks
         self._webhook_count = 0
+        self.http_only = http_only
+        """The slots that Python jobs have given up to fit a connection pool, which HTTP jobs do not use."""
+        self._http_job_count = 0
         self._ledger = ledger
         self._handlers = dict(handlers)
         self._close = close
@@ -94,7 +98,13 @@ class Slots:
     @property
     def free(self) -> int:
         """The number of free regular slots. Attempts stuck past their timeout or in webhook slots do not use one."""
-        return self._count - len(self.running) + len(self.stuck.entries) + self.in_webhook_slots
+        in_other_slots = self.in_webhook_slots + min(self._http_job_count, self.http_only)
+        return self._count - len(self.running) + len(self.stuck.entries) + in_other_slots
+
+    @property
+    def free_http_only(self) -> int:
+        """The number of free slots that only HTTP jobs can use."""
+        return max(0, self.http_only - self._http_job_count)
 
     @property
     def in_webhook_slots(self) -> int:
@@ -185,6 +195,8 @@ class Slots:
                         self._webhook_count += 1
                         if self.webhooks is not None:
                             self.webhooks.add(lease)
+                    elif self.http_only and is_http_job(lease.handler):
+                        self._http_job_count += 1
                     entry.task = loop.create_task(self._execute(entry))
                     started.append(entry)
                 del self._granted[key]
@@ -241,6 +253,8 @@ class Slots:
             self._webhook_count -= 1
             if self.webhooks is not None:
                 self.webhooks.remove(entry.lease)
+        elif self._http_job_count and is_http_job(entry.lease.handler) and entry.key in self.running:
+            self._http_job_count -= 1
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
