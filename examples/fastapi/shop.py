@@ -21,7 +21,8 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from redrive import Context, Redrive, Retry
 
 engine = create_engine("sqlite:///shop.db")
-jobs = Redrive("sqlite:///shop.db")
+jobs = Redrive()
+jobs.bind(engine)
 
 
 class Base(DeclarativeBase):
