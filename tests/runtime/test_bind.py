@@ -1,6 +1,7 @@
 """An application that is bound to a SQLAlchemy engine follows its database and fits its pool."""
 
 import asyncio
+import json
 import os
 import sqlite3
 import ssl
@@ -8,6 +9,8 @@ import subprocess
 import sys
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import psycopg
 import pytest
@@ -16,10 +19,13 @@ from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.ext.asyncio import create_async_engine
 from tests.support.engine_support import DEADLINE_S, Receiver, loopback_policy, until
 
-from redrive import DestinationSettings, JobSpec, Redrive
+from redrive import DestinationSettings, JobSpec, Redrive, WorkerSettings
+from redrive.cli.solo import _load_application
 from redrive.errors import ConfigError, Conflict
 from redrive.ledger import opening
-from redrive.ledger.postgres.connect import PostgresUrl
+from redrive.ledger.postgres.connect import PostgresUrl, url_sources
+from redrive.runtime.isolation import build_launch
+from redrive.testing import Sandbox
 
 PSYCOPG = "postgresql+psycopg://app@127.0.0.1:1/shop"
 ASYNCPG = "postgresql+asyncpg://app@127.0.0.1:1/shop"
@@ -28,8 +34,7 @@ ASYNCPG = "postgresql+asyncpg://app@127.0.0.1:1/shop"
 @pytest.fixture
 def app(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("redrive.ledger.postgres.connect.url_sources", {})
-    with Redrive() as app:
+    with patch.dict(url_sources), Redrive() as app:
         yield app
 
 
@@ -271,6 +276,32 @@ def test_pool_timeout_names_the_remedy_in_the_log_and_the_failure(app, caplog, i
     [group] = app.failures.list().groups
     assert all(remedy in text for remedy in ("--slots", "bind(engine)") for text in (caplog.text, group.message))
     assert "personal" not in group.message
+
+
+def test_engine_bound_in_a_sandbox_applies_when_it_exits(app, tmp_path):
+    with Sandbox(app):
+        app.bind(engine_for("sqlite:///test.db"))
+    assert opening.path(app.url) == str(tmp_path / "test.db")
+
+
+@pytest.mark.parametrize("has_listener", [False, True])
+def test_isolated_process_connects_like_its_parent_or_not_at_all(app, monkeypatch, has_listener):
+    engine, child = engine_for(PSYCOPG), Redrive()
+    if has_listener:
+        sa.event.listen(engine, "do_connect", lambda dialect, record, args, kwargs: kwargs.update(sslmode="require"))
+    app.bind(engine)
+    app.worker_settings = WorkerSettings(solo_app="bound_shop:jobs")
+    startup_message = json.loads(build_launch(app, None, 1).hello)
+
+    url_sources.clear()
+    child.bind(engine_for(PSYCOPG.replace(":1/", ":2/")))
+    monkeypatch.setitem(sys.modules, "bound_shop", SimpleNamespace(jobs=child))
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    if has_listener:
+        with pytest.raises(ConfigError, match="do_connect"):
+            _load_application(startup_message)
+    else:
+        assert connection_parameters(_load_application(startup_message))["port"] == "1"
 
 
 FACTORY = """

@@ -83,7 +83,15 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
                 param="solo_app",
             )
     app.close()
-    if startup_message.get("has_url_source") and (source := opening.get_url_source(app.url)):
+    if startup_message.get("needs_binding") and opening.get_url_source(startup_message["ledger"]) is None:
+        raise ConfigError(
+            f"importing {import_path} does not bind the worker's engine, whose do_connect listeners the ledger needs",
+            param="solo_app",
+            hint="set WorkerSettings(solo_app=...) to a module that calls the application's factory",
+        )
+    # An engine that the import has bound may be on another server than the parent's.
+    source = opening.get_url_source(app.url) if app._bound_engine is None else None
+    if startup_message.get("has_url_source") and source:
         opening.set_url_source(startup_message["ledger"], source)  # the password in the parent's URL may have expired
     app.url, app.environment = startup_message["ledger"], startup_message["environment"]
     app.max_payload_bytes = startup_message.get("max_payload_bytes", app.max_payload_bytes)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Engine
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-_DEFAULT_LEDGER: Final = "sqlite:///redrive.db"
+DEFAULT_LEDGER: Final = "sqlite:///redrive.db"
 _SHARES_ENGINE: Final = ContextVar("redrive_shares_engine", default=False)
 _log = logging.getLogger("redrive.ledger")
 
@@ -73,9 +73,15 @@ class EngineBinding(HandlerRegistry):
             self._pending_url = database.url
         else:
             previous_url, self.url = self.url, database.url
-            if self._bound_engine is None and previous_url != _DEFAULT_LEDGER:
+            if self._bound_engine is None and previous_url != DEFAULT_LEDGER:
                 _warn_if_replaced(previous_url, database.url)
         self._bound_engine, self._max_connections = engine, database.max_connections
+
+    @property
+    def _has_connect_listeners(self) -> bool:
+        """Whether the ledger's URL may lack credentials or TLS settings that the engine adds to each connection."""
+        engine = self._bound_engine
+        return engine is not None and opening.is_postgres(self.url) and bool(engine.dialect.dispatch.do_connect)
 
     def _apply_pending_binding(self) -> None:
         """Follow an engine that was bound inside a sandbox, which has now restored the previous URL."""

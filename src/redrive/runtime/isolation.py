@@ -345,6 +345,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
         "path": path,
         "ledger": app.place,
         "has_url_source": opening.get_url_source(app.place) is not None,
+        "needs_binding": app._has_connect_listeners,
         "environment": app.environment,
         "max_payload_bytes": app.max_payload_bytes,
         "worker": asdict(settings),

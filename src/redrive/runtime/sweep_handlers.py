@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
@@ -36,6 +36,9 @@ from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
+    from threading import Event
+
+    from redrive.cleanup.runs.late_jobs import LateJobs
     from redrive.erasure.engine import TenantEraser
     from redrive.runtime.application import Application
 
@@ -61,6 +64,11 @@ class RetentionNotSet(Retry):
 
 class CleanupPolicies(ReportsWrongTypes):
     """An application's cleanup policies and their sweeps."""
+
+    known: KnownPolicies
+    sweeps: Sweeps
+    late_jobs: LateJobs
+    upkeep: Callable[[Event], bool]
 
     def __init__(self, app: Application) -> None:
         self._app = app

@@ -17,7 +17,7 @@ from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS, flag_name
 from redrive.domain.values import duration_us
-from redrive.errors import InvalidInput
+from redrive.errors import InvalidInput, NotFound
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
 from redrive.queues.url import DATABASE, redacted
@@ -212,6 +212,20 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
     )
 
 
+def _open_app(session: CliSession) -> Redrive:
+    """Open the application's ledger now, to fail before the startup message and not in every child process."""
+    from redrive.runtime.engine_binding import DEFAULT_LEDGER
+
+    app = session.app(handlers=True)
+    try:
+        _ = app.ledger
+    except NotFound:
+        if session.settings.app is not None and app.url == DEFAULT_LEDGER and session.out.is_table:
+            session.out.note("if a factory or lifespan calls bind(), point --app at a module that binds on import")
+        raise
+    return app
+
+
 def _run_worker(
     session: CliSession,
     command_name: str,
@@ -224,8 +238,7 @@ def _run_worker(
     probe_fd: int | None = None,
 ) -> int:
     """Run a worker in this process until it exits. ``isolation_pipe`` is set only in an isolated child."""
-    app = session.app(handlers=True)
-    app.ledger  # noqa: B018 - open it now, to fail before the startup message
+    app = _open_app(session)
     if announce:
         session.out.note(f"redrive {command_name}: {_startup_summary(session, app)}")
     from redrive.runtime.runner import run
@@ -341,10 +354,9 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
     from redrive.queues.broker import TicketBroker
     from redrive.runtime.supervisor import Supervisor
 
-    app = session.app(handlers=True)
-    app.ledger  # noqa: B018 - open it now, to fail once instead of in every child
+    app = _open_app(session)
     if app.mechanism != DATABASE:
-        TicketBroker(app.mechanism, app.environment)  # likewise for a missing client library
+        TicketBroker(app.mechanism, app.environment)  # fail now for a missing client library
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} process{'es, each' * (count > 1)}: {_startup_summary(session, app)}")
     drain_s = app.worker_settings.drain_s
