@@ -242,7 +242,7 @@ class Redrive(
     def _move_ledger(self, url: str) -> None:
         super()._move_ledger(url)
         if self._cleanup_policies is not None:
-            self._cleanup_policies._create_services()
+            self._cleanup_policies._recreate_services()
 
     def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
         """Refuse a job that names another tenant's webhook destination, against which its failures would count."""

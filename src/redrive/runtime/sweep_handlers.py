@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
@@ -36,9 +36,6 @@ from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
-    from threading import Event
-
-    from redrive.cleanup.runs.late_jobs import LateJobs
     from redrive.erasure.engine import TenantEraser
     from redrive.runtime.application import Application
 
@@ -65,22 +62,12 @@ class RetentionNotSet(Retry):
 class CleanupPolicies(ReportsWrongTypes):
     """An application's cleanup policies and their sweeps."""
 
-    known: KnownPolicies
-    sweeps: Sweeps
-    late_jobs: LateJobs
-    upkeep: Callable[[Event], bool]
-
     def __init__(self, app: Application) -> None:
         self._app = app
         self._policies: dict[str, RetentionPolicy] = {}
         self._has_sweep_handler = False
         self._targets = SweptDatabases(lambda: app.place)
         """The databases that the policies delete from. The default is the ledger's own."""
-        self._create_services()
-
-    def _create_services(self) -> None:
-        """Create the services, whose caches are valid for only one ledger."""
-        app = self._app
         self.known = KnownPolicies(self._policies, self._targets, lambda: app.ledger)
         self.sweeps = Sweeps(
             self._policies,
@@ -130,6 +117,13 @@ class CleanupPolicies(ReportsWrongTypes):
     def close(self) -> None:
         """Close the connections to swept databases."""
         self._targets.close()
+
+    def _recreate_services(self) -> None:
+        """Replace the services, whose caches are valid for only one ledger. The policies and handlers stay."""
+        policies, has_sweep_handler = self._policies, self._has_sweep_handler
+        CleanupPolicies.__init__(self, self._app)
+        self._policies.update(policies)
+        self._has_sweep_handler = has_sweep_handler
 
     def _partition_state(self, delivery: str) -> str:
         """Return the state of a partition (one job's part of a sweep), given the ID of the delivery that runs it."""
