@@ -21,6 +21,7 @@ EXTRAS = {
     "asyncio": "Async SQLAlchemy sessions on SQLite",
     "bullmq": "BullMQ [queues](../brokers/queues.md)",
     "console": "The web console, the customer portal and the REST API server",
+    "flask": "The [Flask extension](../start/flask.md)",
     "otel": "OpenTelemetry tracing",
     "postgres": "PostgreSQL",
     "rabbitmq": "RabbitMQ",

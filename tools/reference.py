@@ -54,6 +54,7 @@ PACKAGES = (
     "redrive.api",
     "redrive.contrib.alembic",
     "redrive.contrib.celery",
+    "redrive.contrib.flask",
     "redrive.contrib.sentry",
 )
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)

@@ -133,6 +133,9 @@ class Redrive(
         InvalidInput: A setting is invalid.
     """
 
+    _flask_app: object = None
+    """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
+
     def __init__(
         self,
         ledger: str = "sqlite:///redrive.db",

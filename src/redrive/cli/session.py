@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from redrive.operations.operator_api import Operations
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
-"""Set by ``manage.py redrive`` for itself and its children: the ``--app`` that it adds, a space, and its command."""
+"""Set by a framework's command for itself and its children: the ``--app`` that it adds, a space, and its program."""
 
 
 class CliSession:

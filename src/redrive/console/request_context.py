@@ -110,7 +110,7 @@ class RequestContext:
     @property
     def hints(self) -> HintBuilder:
         """Completes the page's commands. A user who is not signed in does not learn where the ledger is."""
-        return current_hints().with_placeholders()
+        return self.request.scope.get("redrive_hints") or current_hints().with_placeholders()
 
     def href(self, path: str, **query: object) -> str:
         """Build a console URL, omitting parameters that are None."""

@@ -54,6 +54,12 @@ class HookRunner:
     @contextlib.asynccontextmanager
     async def running(self, stop: asyncio.Event) -> AsyncIterator[None]:
         """Call the start hooks, then dead-letter hooks during the block, then the stop hooks."""
+        with scopes.worker_scope(self._app._flask_app):
+            async with self._calling_hooks(stop):
+                yield
+
+    @contextlib.asynccontextmanager
+    async def _calling_hooks(self, stop: asyncio.Event) -> AsyncIterator[None]:
         if self._hooks.start:
             await run_unless_stopped(stop, self._start())
         stopped = asyncio.create_task(stop.wait())

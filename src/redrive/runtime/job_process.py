@@ -31,7 +31,7 @@ from redrive.process.threads import start_thread
 from redrive.runtime.child_sampler import ChildSampler, Sampler, serve_samples
 from redrive.runtime.isolation import ChildLaunch
 from redrive.runtime.job_channel import JobChannel
-from redrive.worker import children
+from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
 
@@ -171,7 +171,8 @@ async def serve(
     def sample(task: asyncio.Task[None], job: JobHandler, guard: _ChildLeaseGuard) -> StackSample:
         return sample_attempt(task, calls_by_guard().get(guard, ()), loop_thread, job.package, guard.progress_reports)
 
-    with sock, contextlib.suppress(ConnectionError):
+    # A forked child has none of its worker's context variables.
+    with sock, scopes.worker_scope(app._flask_app), contextlib.suppress(ConnectionError):
         await channel.send("ready")
         while True:
             lease = await channel.receive_lease()

@@ -7,7 +7,7 @@ their framework, and act only if the application uses it.
 - :func:`task_scope` surrounds all the calls of one attempt or hook on the event loop.
 - :func:`inner_scope` ends whatever a job leaves open inside the scopes of its middleware.
 - :func:`wait_s` and :func:`exclude_waits` keep the time that a scope waits for a connection out of timeouts.
-- :class:`ScopedLoopThreads` and :func:`close` belong to a worker's start and end.
+- :func:`worker_scope`, :class:`ScopedLoopThreads` and :func:`close` belong to a worker's start and end.
 """
 
 from __future__ import annotations
@@ -30,6 +30,11 @@ wait_s = django.session_wait_s
 exclude_waits = django.exclude_session_waits
 ScopedLoopThreads = django.FreshLoopThreads
 close = django_reuse.close_idle_connections
+
+
+def worker_scope(flask_app: object) -> contextlib.AbstractContextManager[None]:
+    """Return a context manager in which each new scope has a context of ``flask_app``, unless that is None."""
+    return contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app)
 
 
 def call(function: Callable[..., Any], *args: Any, thread_ends: bool = False) -> Any:
@@ -62,4 +67,4 @@ def inner_scope() -> contextlib.AbstractContextManager[None]:
 
 
 def _is_in_flask() -> bool:
-    return "flask" in sys.modules and flask.has_context()
+    return "flask" in sys.modules and flask.needs_context()

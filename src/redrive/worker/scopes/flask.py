@@ -25,16 +25,30 @@ CANCEL_GRACE_S: Final = 1.0
 """Seconds that async code waits for its teardown if it was cancelled or left a thread running. Teardown continues."""
 _ROOT_URL_KEYS: Final = ("wsgi.url_scheme", "HTTP_HOST", "SERVER_NAME", "SERVER_PORT", "SCRIPT_NAME")
 _log = logging.getLogger("redrive.jobs")
+_selected_app: Final[contextvars.ContextVar[Any]] = contextvars.ContextVar("redrive_flask_app", default=None)
 
 
-def has_context() -> bool:
-    """Return whether a Flask context is active."""
+@contextlib.contextmanager
+def use_app(app: object) -> Iterator[None]:
+    """Give the block's scopes contexts of ``app``, even if no context or another application's is active."""
+    previous = _selected_app.get()
+    _selected_app.set(app)
+    try:
+        yield
+    finally:
+        _selected_app.set(previous)  # reset() would fail in an abandoned coroutine
+
+
+def needs_context() -> bool:
+    """Return whether an application is selected or a Flask context is active."""
+    if _selected_app.get() is not None:
+        return True
     has_app_context = getattr(sys.modules.get("flask"), "has_app_context", None)  # another thread may be importing it
     return has_app_context is not None and has_app_context() and _current("app_ctx") is not None
 
 
 class FlaskScope:
-    """New contexts of the active application, for one call.
+    """New contexts of the selected or active application, for one call.
 
     Flask must pop a context among the same context variables as it was pushed, but a call can move between a thread and
     the event loop. The scope therefore owns those variables, and lends their values to the code that runs in it.
@@ -162,7 +176,7 @@ def _new_contexts() -> list[Any]:
 
     A request is replaced by an empty one for the same root URL, so ``url_for`` works but no user is signed in.
     """
-    flask, app = sys.modules["flask"], _current("app_ctx").app
+    flask, app = sys.modules["flask"], _selected_app.get() or _current("app_ctx").app
     if not flask.has_request_context():
         return [app.app_context()]
     root_url = {key: flask.request.environ[key] for key in _ROOT_URL_KEYS if key in flask.request.environ}

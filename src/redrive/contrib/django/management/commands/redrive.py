@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import os
 import shlex
 import sys
 from collections.abc import Sequence
@@ -13,8 +12,7 @@ from typing import Any
 
 from django.core.management import BaseCommand, CommandError
 
-from redrive.cli.main import MODULES, application, first_word
-from redrive.cli.session import LAUNCHER_VARIABLE
+from redrive.cli.launcher import launch
 from redrive.contrib.django.application import MANAGE_COMMAND, WORKER_APP, app
 
 
@@ -34,7 +32,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         django_parser.add_argument("--pythonpath")
         django_options, arguments = django_parser.parse_known_args(argv[2:])
         given = (f"--{name}={value}" for name, value in vars(django_options).items() if value is not None)
-        _run(arguments, shlex.join([*_launcher(argv[0]), "redrive", *given]))
+        launch(arguments, app=WORKER_APP, program=shlex.join([*_launcher(argv[0]), "redrive", *given]))
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
@@ -45,7 +43,7 @@ class Command(BaseCommand):  # type: ignore[misc]
                 contextlib.redirect_stdout(options.get("stdout") or sys.stdout),
                 contextlib.redirect_stderr(options.get("stderr") or sys.stderr),
             ):
-                _run(args, MANAGE_COMMAND)
+                launch(args, app=WORKER_APP, program=MANAGE_COMMAND)
         except SystemExit as exc:
             if exc.code:
                 raise CommandError(f"redrive exited with status {exc.code}", returncode=exc.code) from None
@@ -59,14 +57,3 @@ def _launcher(script: str) -> list[str]:
     if script.endswith("django/__main__.py"):
         return [python, "-m", "django"]
     return [python, script] if script.endswith(".py") else [script]
-
-
-def _run(arguments: Sequence[str], program: str) -> None:
-    """Run the CLI, whose suggested commands then start with ``program``."""
-    name = first_word(arguments)
-    if name in ("worker", "up"):
-        # Child processes do not run manage.py, so they need its import path.
-        os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))
-    command = application(name if name in MODULES else None)
-    os.environ[LAUNCHER_VARIABLE] = f"{WORKER_APP} {program}"
-    command(["--app", WORKER_APP, *(arguments or ["--help"])], prog_name=program)

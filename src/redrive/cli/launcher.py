@@ -1,0 +1,19 @@
+"""Runs the CLI as a subcommand of a framework's own command, such as ``manage.py`` or ``flask``."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+
+from redrive.cli.main import first_word, lazy_application
+from redrive.cli.session import LAUNCHER_VARIABLE
+
+
+def launch(arguments: Sequence[str], *, app: str, program: str) -> None:
+    """Run a command for ``app``, given as ``module:attribute``, and exit. Suggested commands start with ``program``."""
+    if first_word(arguments) in ("worker", "up"):
+        # Child processes do not run the framework's command, so they need its import path.
+        os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))
+    os.environ[LAUNCHER_VARIABLE] = f"{app} {program}"
+    lazy_application()(["--app", app, *(arguments or ["--help"])], prog_name=program)

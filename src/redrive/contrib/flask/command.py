@@ -1,0 +1,76 @@
+"""``flask redrive``: the ``redrive`` command for a Flask application's ledger and tasks."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+from flask.cli import ScriptInfo
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+FLASK_COMMAND: Final = "flask redrive"
+WORKER_APP: Final = "redrive.contrib.flask.worker:app"
+APP_VARIABLE: Final = "_REDRIVE_FLASK_APP"
+"""The value of Flask's ``--app`` option, for child processes. If it is empty, Flask searches for the application."""
+
+
+class RedriveCommand(click.Command):
+    """Passes its arguments to the ``redrive`` command."""
+
+    def __init__(self, jobs: Redrive) -> None:
+        super().__init__("redrive", help="Run a redrive command, such as worker.")
+        self._jobs = jobs
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Bypass Click's parser, which would consume ``--help`` and ``--``."""
+        ctx.args = args
+        return args
+
+    def invoke(self, ctx: click.Context) -> None:
+        """Run the command, and exit with its status."""
+        from redrive.cli.launcher import launch
+
+        prepare_child_processes(self._jobs)  # a custom script may have created the application before Click started
+        attribution = self._jobs.path, self._jobs.producer
+        try:
+            with ctx.ensure_object(ScriptInfo).load_app().app_context():
+                launch(ctx.args, app=WORKER_APP, program=_program(ctx))
+        finally:  # the CLI marks new jobs as its own, but a test continues after the command
+            self._jobs.path, self._jobs.producer = attribution
+
+
+def _program(ctx: click.Context) -> str:
+    """Return the user's command line up to ``redrive``, with Flask's options such as ``--app`` and ``--env-file``."""
+    end = len(sys.argv) - len(ctx.args)
+    if end < 2 or sys.argv[end - 1 :] != [ctx.info_name, *ctx.args]:  # called from Python
+        return FLASK_COMMAND
+    if sys.argv[0].endswith(".py"):  # python -m flask, or a custom script
+        executable, *words = sys.orig_argv[: len(sys.orig_argv) - len(ctx.args)]
+    else:
+        executable, *words = sys.argv[:end]
+    return shlex.join([Path(executable).name, *words])
+
+
+def prepare_child_processes(jobs: Redrive) -> None:
+    """Under any Flask command, make a worker's child processes create the Flask application as that command does."""
+    ctx = click.get_current_context(silent=True)
+    info = None if ctx is None else ctx.find_object(ScriptInfo)
+    if info is not None and (import_path := _import_path(info)) is not None:
+        os.environ[APP_VARIABLE] = import_path
+        jobs._worker = replace(jobs._worker, solo_app=jobs._worker.solo_app or WORKER_APP)
+
+
+def _import_path(info: ScriptInfo) -> str | None:
+    """Return the ``--app`` value that loads the command's application, or None if its factory cannot be imported."""
+    if (factory := info.create_app) is None:
+        return info.app_import_path or ""
+    if not (name := getattr(factory, "__qualname__", "")).isidentifier():
+        return info.app_import_path
+    return f"{sys.argv[0] if factory.__module__ == '__main__' else factory.__module__}:{name}()"
