@@ -96,7 +96,7 @@ def _read_pages(tx: Tx, now: int, destination: str, searched_seq: int, cursor: _
 
 
 def _prefer_short_jobs(tx: Tx, destination: str, tenants: dict[ProbeCandidate, str]) -> dict[ProbeCandidate, str]:
-    """Omit a service's long jobs if it has others, because all of its jobs wait until the probe ends."""
+    """Omit a service's long jobs if it has others, because a short probe closes the breaker sooner."""
     row = destinations.find(tx, destination) if len({probe.work_type for probe in tenants}) > 1 else None
     if row is None or (service := row.service) is None:
         return tenants

@@ -125,6 +125,13 @@ WHERE s.seq = (SELECT g.probe_seq FROM {schema}.gate g
 -- Give workers ten seconds to claim the chosen probe. Its handler may be paused, or have no worker. $1 gate $2 now
 UPDATE {schema}.gate AS g SET probe_deadline = $2::bigint + 10000000 WHERE g.gate = $1::bigint AND g.probe_deadline IS NULL
 
+-- name: breaker_job_probes
+-- The destination and handler of each HTTP job that is a probe. $1 latest time at which its breaker became half-open
+SELECT name, handler FROM (
+  SELECT g.name, (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = g.probe_seq) AS handler
+  FROM {schema}.gate g WHERE g.kind = 2 AND g.breaker > 0 AND g.breaker + 0 = 2 AND g.breaker_since <= $1::bigint
+) AS probes WHERE handler LIKE 'http/%'
+
 -- name: breaker_probe_ready (sqlite)
 -- Move a chosen probe to the ready queue, which it may not have reached yet. ?1 seq
 UPDATE delivery_state SET stage = 0 WHERE seq = ?1 AND stage = 1
