@@ -10,20 +10,28 @@ from functools import partial
 
 import psycopg
 import pytest
+from starlette.testclient import TestClient
+from tests.support.api_rig import ApiUser
 from tests.support.cli_rig import call, ok, run, until
+from tests.support.console_forms import form
+from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
 from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import add_internal, concurrently
 from tests.support.engine_support import SECRET
 
 from redrive import AddressPolicy, Conflict, DestinationSettings, InvalidInput, Redrive
+from redrive.api import Api
+from redrive.console import Console
+from redrive.domain.actor import Actor, Role
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import ForbiddenAddress
 from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.probe_search import search_probe
+from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.recovery.resend import Resend
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices
@@ -154,6 +162,48 @@ def test_long_jobs_of_a_new_type_leave_permits_for_short_ones(saas, cli):
             finish.set()
         worker.result()
     assert limits(saas) == {"all": 10, "http/jobs.slow.a": 2}
+
+
+def test_new_long_types_divide_the_default_share_but_keep_configured_limits(saas, cli):
+    text = JOBS + 'types."jobs.*".timeout = "5m"'
+    cli(text)
+    gate, limit = Gate(GateKind.HANDLER, "http/jobs.a"), Limit(concurrency=8)
+    saas.app.ledger.transact_sync(lambda tx, now: gates.apply_configured(tx, now, {gate: limit}, actor="configuration"))
+    for name in "abc":
+        saas.publish(f"jobs.{name}")
+        limit_new_types(saas.app.ledger)
+    assert limits(saas) == {"all": 10, "http/jobs.a": 8, "http/jobs.b": 1, "http/jobs.c": 1}
+    assert [item["state"] for item in findings(cli, text)].count("warning") == 1
+    assert "long jobs" not in cli(text + "\nconcurrency = 30").err
+    assert limits(saas) == {"all": 30, "http/jobs.a": 8, "http/jobs.b": 5, "http/jobs.c": 5}
+
+
+@pytest.mark.full_except("sqlite")
+def test_scheduled_job_and_its_replay_use_the_policy_of_the_type(saas, cli):
+    cli(JOBS + 'types."jobs.a".max_attempts = 1')
+    saas.hooks.answers["/jobs"] = 500
+    saas.app.tenant_schedules.set("daily", tenant="acme", every="1d", event_type="jobs.a", destination="jobs")
+    saas.work(after=86_400)
+    delivery = saas.received()[0]
+    saas.app.recover(tenant="acme", include_retryable=True, allow_in_doubt=True, reason="fixed")
+    for _ in range(3):
+        saas.work(after=60)
+    assert (saas.received().count(delivery), saas.app.operations.show(delivery).disposition) == (2, "dead")
+
+
+@on_sqlite
+def test_api_and_console_refuse_edits(saas, cli):
+    cli(JOBS)
+    before = saas.app.destinations.get("jobs")
+    path, admin = f"/destinations/{before.destination_id}", {"resolve_actor": lambda request: Actor("ada", Role.ADMIN)}
+    api, browser = ApiUser(Api(saas.app, **admin), None), TestClient(Console(saas.app, **admin))
+    responses = [api.ask("PATCH", path, json={"settings": {"url": saas.hooks.url("/other")}})]
+    edits = {"max_attempts": "2", "secret": "env:OTHER", "name": "jobs", "reason": "testing"}
+    for page, button in (("settings", "Save settings"), ("settings", "Rotate"), ("remove", "Remove")):
+        action, fields = form(browser.get(f"{path}/{page}").text, button)
+        responses.append(browser.post(action, data=fields | edits, headers=SAME_ORIGIN))
+    assert [(response.status_code, "[services.jobs]" in response.text) for response in responses] == [(409, True)] * 4
+    assert saas.app.destinations.get("jobs") == before
 
 
 @on_sqlite

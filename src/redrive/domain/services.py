@@ -7,7 +7,7 @@ It is stored in the destination's settings, under a key that only ``webhooks/ser
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import lru_cache
 from typing import Any, Final
 
@@ -17,6 +17,8 @@ from redrive.domain.policy import Policy
 SERVICE_KEY: Final = "service"
 DEFAULT_TIMEOUT_S: Final = 30.0
 """A job type with a longer timeout is a long type, which gets only a share of its service's concurrency by default."""
+STILL_RUNNING: Final = 409
+"""The status of a delay that means that an earlier attempt is still running. No other delay is stored with a status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,8 @@ class ServiceRules:
     """The most specific pattern comes first."""
     is_declared: bool = True
     """False once the declaration has been removed. The rules still apply, but operators may change the destination."""
+    long_type_count: int = field(default=0, compare=False)
+    """Number of known types with a long timeout in ``types`` when the concurrency limits were last set."""
 
     def rule_for(self, event_type: str | None) -> JobTypeRule | None:
         """Return the most specific rule that matches a job type."""
@@ -56,9 +60,9 @@ class ServiceRules:
             return rule.concurrency
         if not self.is_long(event_type):
             return None
-        # A pattern counts twice, because it stands for several types.
+        # A pattern counts at least twice, which leaves room for a type that has not been published yet.
         shares = sum(1 + ("*" in other.pattern) for other in self.types if other.timeout_s > DEFAULT_TIMEOUT_S)
-        return max(1, self.concurrency // 2 // (shares if rule else 1))
+        return max(1, self.concurrency // 2 // (max(shares, self.long_type_count) if rule else 1))
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form."""
@@ -87,7 +91,12 @@ def read_service(settings_json: str) -> ServiceRules | None:
         for rule in stored["types"]
     )
     return ServiceRules(
-        tuple(stored["job_types"]), stored["timeout_s"], stored["concurrency"], types, stored["is_declared"]
+        tuple(stored["job_types"]),
+        stored["timeout_s"],
+        stored["concurrency"],
+        types,
+        stored["is_declared"],
+        stored["long_type_count"],
     )
 
 

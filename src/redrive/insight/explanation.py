@@ -9,6 +9,7 @@ from typing import Final
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, runs_user_code
 from redrive.domain.outcome import Category
+from redrive.domain.services import STILL_RUNNING
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
 from redrive.ledger.limits.gate_names import ScopeFormatter
@@ -155,6 +156,8 @@ def describe(known: ExplanationInput) -> Explanation:
 
 def describe_failure(category: str | None, status: int | None = None) -> str:
     """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
+    if (category, status) == (Category.RETRY_REQUESTED, STILL_RUNNING):
+        return "was still running an earlier attempt"
     if status is not None:
         return f"returned {status}"
     return _FAILURE_TEXT.get(category or "", f"failed with {category}")

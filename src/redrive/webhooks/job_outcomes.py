@@ -1,7 +1,8 @@
 """Classification of the responses of a service that reports its jobs' outcomes.
 
 A report becomes the outcome that a Python handler would have had. It has no HTTP status, so that the ledger stores,
-groups and shows it as it does an exception, ``Permanent`` or ``Snooze``.
+groups and shows it as it does an exception, ``Permanent`` or ``Snooze``. Only the delay of a running duplicate keeps
+its status, because it hides a job that may have hung.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Final
 from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.redaction import redact
+from redrive.domain.services import STILL_RUNNING
 from redrive.domain.signals import Permanent, Snooze
 from redrive.domain.stack import MAX_NAME, clean_name, encode_stack
 from redrive.domain.trace_text import location_in, parse_reported
@@ -40,7 +42,7 @@ def classify_job(
     """
     outcome = table.classify(observation, now_us)
     if isinstance(observation, Response) and not 200 <= observation.status < 300:
-        if reported := _read_report(observation.body, credentials):
+        if reported := _read_report(observation, credentials):
             return reported
         if outcome.kind is OutcomeKind.PERMANENT and observation.status not in table.overrides:
             outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, disable_destination=False)
@@ -49,14 +51,15 @@ def classify_job(
     return replace(outcome, is_outage=True) if is_retried and not is_busy else outcome
 
 
-def _read_report(body: bytes, credentials: Iterable[bytes]) -> Outcome | None:
+def _read_report(response: Response, credentials: Iterable[bytes]) -> Outcome | None:
     try:
-        report = json.loads(body.decode("utf-8-sig", "replace"), parse_int=float)
+        report = json.loads(response.body.decode("utf-8-sig", "replace"), parse_int=float)
     except (ValueError, RecursionError):
         return None
     match report:
         case {"outcome": "delay", "seconds": float(seconds)} if seconds >= 0:
-            return outcome_of(Snooze(min(seconds, TEN_YEARS // SECOND)))
+            delay = outcome_of(Snooze(min(seconds, TEN_YEARS // SECOND)))
+            return replace(delay, status=STILL_RUNNING) if response.status == STILL_RUNNING else delay
         case {"outcome": "error" | "permanent" as kind}:
             outcome, error = HANDLER_FAILED if kind == "error" else _REJECTED, report.get("error")
             return _with_error(outcome, error, credentials) if isinstance(error, dict) else outcome

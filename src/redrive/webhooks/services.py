@@ -15,7 +15,8 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from redrive.domain.event_filter import EventFilter, matches_any
-from redrive.domain.internal import NO_OWNER
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.internal import NO_OWNER, delivery_handler
 from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
 from redrive.errors import ConfigError, Conflict, InvalidInput
@@ -153,6 +154,7 @@ class DeclaredServices:
         for name, row in _internal_rows(tx).items():
             if row.service is not None:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
+                yield from _check_long_types(tx, row, row.service)
         for gate, declared in service_limits.read_concurrency(tx).items():
             actual = gates.get_limit(tx, gate).concurrency
             if actual not in (None, declared):
@@ -183,6 +185,18 @@ def forget_applied(tx: Tx) -> None:
     """Let any table be applied again, as in a new ledger."""
     markers = tx.rows(sql("maintenance_jobs"), (f"{_APPLIED}%",))
     tx.many(sql("maintenance_forget"), [(marker,) for marker, _ in markers])
+
+
+def _check_long_types(tx: Tx, row: DestinationRow, service: ServiceRules) -> Iterator[CheckResult]:
+    total = gates.get_limit(tx, Gate(GateKind.DESTINATION, row.destination_id)).concurrency or service.concurrency
+    needed = sum(
+        gates.get_limit(tx, Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, name))).concurrency or 1
+        for name in service_limits.long_types(tx, row.destination_id, service)
+    )
+    if needed >= total:
+        problem = f"long jobs can use all of the concurrency of {row.name} ({total}), and delay short ones"
+        advice = f"raise its concurrency above {needed}, or declare a second service for the long types"
+        yield warning(f"service {row.name}", problem, advice)
 
 
 def _internal_rows(tx: Tx) -> dict[str, DestinationRow]:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.outcome import Category
+from redrive.domain.services import STILL_RUNNING
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.failures.records import FailureKind, FailureState, FailureTrend
 from redrive.insight.health.progress import STALLED_US
@@ -206,6 +207,8 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
     ):
         return FailureState.FAILING
     if group.key.category in _REQUESTED_WAITS:
+        if any(_has_hung(count, now) for count in backlog.counts):
+            return FailureState.FAILING
         is_serious = now - backlog.first_at >= _REQUESTED_WAIT_US and not group.partial
     else:
         is_few = group.partial and backlog.repeated <= _FEW_REPEATED
@@ -223,6 +226,11 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
     if backlog.waiting:
         return FailureState.FAILING if is_serious else FailureState.RETRYING
     return FailureState.FAILING if is_serious and now - backlog.last_at < DAY else FailureState.INACTIVE
+
+
+def _has_hung(count: FailureCount, now: int) -> bool:
+    """Return whether a service keeps delaying a job because an earlier attempt is still running."""
+    return count.status == STILL_RUNNING and count.waiting > 0 and now - count.first_at >= STALLED_US
 
 
 def _has_stalled(backlog: Backlog, succeeded_at: int, now: int) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY, NO_OWNER, delivery_handler
+from redrive.domain.services import ServiceRules, with_service
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
@@ -25,11 +26,8 @@ def read_concurrency(tx: Tx) -> dict[Gate, int]:
         limits[Gate(GateKind.DESTINATION, row.destination_id)] = service.concurrency if service else DEFAULT_CONCURRENCY
         if service is None:
             continue
-        filters = destinations.filters_of(tx, row.destination_id)
-        named = [rule.pattern for rule in service.types if "*" not in rule.pattern]
-        for event_type in (*named, *event_type_uses.list_types(tx, filters, as_jobs=True, include_addressed=True)):
-            is_subscribed = any(filter_matches(text, event_type) for text in filters)
-            if is_subscribed and (concurrency := service.concurrency_of(event_type)):
+        for event_type in _known_types(tx, row.destination_id, service):
+            if concurrency := service.concurrency_of(event_type):
                 gate = Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, event_type))
                 limits[gate] = min(concurrency, limits.get(gate, concurrency))
     return limits
@@ -38,6 +36,9 @@ def read_concurrency(tx: Tx) -> dict[Gate, int]:
 def update_limits(tx: Tx, now: int, previous: Mapping[Gate, int]) -> None:
     """Set the missing limits, and replace those that are ``previous`` results of :func:`read_concurrency`."""
     tx.rows(sql("gates_lock"))
+    for destination_id in _recounted_settings(tx):
+        tx.rows(sql("destination_lock"), (destination_id,))
+    tx.many(sql("destination_settings_set"), list(_recounted_settings(tx).items()))
     changes = _changes(tx, previous)
     gates.lock_rows(tx, changes.keys())
     for gate, limit in changes.items():
@@ -45,9 +46,45 @@ def update_limits(tx: Tx, now: int, previous: Mapping[Gate, int]) -> None:
 
 
 def limit_new_types(ledger: Ledger) -> None:
-    """Limit the job types that were first published after their pattern was declared. Blocks."""
-    if any(gate.kind is GateKind.HANDLER for gate in ledger.read_sync(lambda tx: _changes(tx, {}))):
-        ledger.transact_sync(lambda tx, now: update_limits(tx, now, {}))
+    """Limit the job types that were first published after their pattern was declared, and divide the shares. Blocks."""
+
+    def is_needed(tx: Tx) -> bool:
+        return bool(_recounted_settings(tx)) or any(gate.kind is GateKind.HANDLER for gate in _changes(tx, {}))
+
+    def write(tx: Tx, now: int) -> None:
+        tx.rows(sql("gates_lock"))
+        update_limits(tx, now, read_concurrency(tx))
+
+    if ledger.read_sync(is_needed):
+        ledger.transact_sync(write)
+
+
+def long_types(tx: Tx, destination_id: str, service: ServiceRules) -> list[str]:
+    """Return a service's known types that have a rule with a long timeout."""
+    return [
+        name for name in _known_types(tx, destination_id, service) if service.rule_for(name) and service.is_long(name)
+    ]
+
+
+def _known_types(tx: Tx, destination_id: str, service: ServiceRules) -> list[str]:
+    filters = destinations.filters_of(tx, destination_id)
+    named = [rule.pattern for rule in service.types if "*" not in rule.pattern]
+    used = event_type_uses.list_types(tx, filters, as_jobs=True, include_addressed=True)
+    return sorted(name for name in {*named, *used} if any(filter_matches(text, name) for text in filters))
+
+
+def _recounted_settings(tx: Tx) -> dict[str, str]:
+    """Return new settings for the services whose number of long types has changed.
+
+    The number is stored so that the shares that were set from it can be told from the values in ``[limits]``.
+    """
+    settings = {}
+    for row in destinations.list_destinations(tx, NO_OWNER):
+        if (service := row.service) and not row.removed:
+            count = len(long_types(tx, row.destination_id, service))
+            if count != service.long_type_count:
+                settings[row.destination_id] = with_service(row.settings, replace(service, long_type_count=count))
+    return settings
 
 
 def _changes(tx: Tx, previous: Mapping[Gate, int]) -> dict[Gate, Limit]:

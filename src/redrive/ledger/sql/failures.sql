@@ -126,6 +126,7 @@ CROSS JOIN json_each((
 -- name: failures_count (postgres)
 -- Count the given deliveries that are waiting after a failure or are open dead letters, as failures.FailureCount.
 -- Flag 128 marks a snooze, and 256 a final failure. s.attempt includes a running attempt (disposition 1).
+-- A snooze with a status is a running duplicate, which counts as a failure.
 -- $1 JSON array of seqs $2 now $3 width of a time bucket $4 failures from which a delivery counts as repeated
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
@@ -136,7 +137,7 @@ WITH failed AS MATERIALIZED (
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN $2::bigint
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
-         s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
+         s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition = 4 AND s.ambiguous = 1
            AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
@@ -189,7 +190,7 @@ WITH failed AS MATERIALIZED (
                    ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
          CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN ?2
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
-         s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
+         s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition = 4 AND s.ambiguous = 1
            AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
