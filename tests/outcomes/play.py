@@ -1,28 +1,33 @@
-"""``python -m tests.outcomes.play SEED URL`` prints a scenario's observations as JSON, and the worker's own errors."""
+"""``python -m tests.outcomes.play SEED URL`` prints a scenario's observations as JSON, and the worker's own errors.
+
+With ``-`` as the seed, it reads a pickled scenario from standard input.
+"""
 
 import gc
 import json
 import logging
 import os
+import pickle
 import sys
 
 from tests.outcomes.scenario import generate
 from tests.outcomes.simulated_time import SimulatedTime
 
 
-def main(seed, url):
+def main(scenario, url):
     gc.disable()
     logging.getLogger().setLevel(logging.CRITICAL)
     for name in ("asyncio", "redrive.worker", "redrive.alerts"):
         logging.getLogger(name).setLevel(logging.ERROR)
     logging.getLogger("redrive.repair").setLevel(logging.WARNING)
-    clock = SimulatedTime(seed)
+    clock = SimulatedTime(scenario.seed)
     from tests.outcomes.world import World
 
-    return clock.loop.run_until_complete(World(generate(seed), url, clock).play())
+    return clock.loop.run_until_complete(World(scenario, url, clock).play())
 
 
 if __name__ == "__main__":
-    json.dump(main(int(sys.argv[1]), sys.argv[2]), sys.stdout)
+    chosen = pickle.load(sys.stdin.buffer) if sys.argv[1] == "-" else generate(int(sys.argv[1]))
+    json.dump(main(chosen, sys.argv[2]), sys.stdout)
     sys.stdout.flush()
     os._exit(0)  # jobs may still hang

@@ -9,7 +9,7 @@ from typing import NamedTuple
 EPOCH_S = 1_750_032_000 - 120
 """The Unix time of the start, two minutes before a midnight."""
 FAULT_AT, SWEEP_INTERVAL_S, HOUR, DAY = 120, 300, 3600, 86_400
-DIGEST_S = HOUR
+DIGEST_S, QUICK_S = HOUR, 0.05
 FAULTS = ("errors", "rejection", "throttling", "hanging", "dropped")
 VICTIMS = (("tenant",), ("job",), ("tenant", "type"), ("type",), ())
 TENANTS, TYPES = ("acme", "globex", "initech"), ("sync", "mail")
@@ -26,6 +26,10 @@ class WayIn(NamedTuple):
     is_customers: bool = False
     is_sweep: bool = False
 
+    @property
+    def temporary_faults(self):
+        return [kind for kind in self.faults if kind != "shorter period"]
+
 
 WAYS = {
     "task": WayIn("ways:Tasks"),
@@ -33,9 +37,11 @@ WAYS = {
     "http": WayIn("ways:HttpJobs"),
     "webhook": WayIn("ways:Webhooks", is_customers=True),
     "sweep": WayIn("swept_tables:Sweeps", faults=(*FAULTS, "shorter period"), is_sweep=True),
+    "service": WayIn("ways:ServiceJobs", faults=(*FAULTS, "proxy", "delay")),
 }
-ROTATION = ("task", "django", "http", "webhook", "sweep", "http")
-"""The ways of consecutive seeds. Give the last place to a new way, so that the other seeds keep their scenarios."""
+ROTATION = ("task", "django", "http", "webhook", "sweep", "service")
+"""The ways of consecutive seeds. A new way changes every scenario, so choose the default seeds again."""
+_BREAKER_FAULTS = ("http", "errors"), ("service", "proxy")
 
 
 class Flow(NamedTuple):
@@ -111,7 +117,7 @@ class Scenario:
     def fault_of(self, job, at):
         return next((fault for fault in self.faults if fault.start <= at < fault.end and fault.targets(job)), None)
 
-    def add_jobs(self, flow, at, count=1, takes_s=0.05):
+    def add_jobs(self, flow, at, count=1, takes_s=QUICK_S):
         if WAYS[flow.way].is_sweep:
             at += (FAULT_AT - at) % SWEEP_INTERVAL_S
         self.jobs += [Job(len(self.jobs) + number, flow, at, takes_s) for number in range(count)]
@@ -162,7 +168,7 @@ def _add_fault(scenario, victims, flow, kind, start, duration_s, *, backlog, ret
 def _incident(scenario, rng, flow, victims, kind):
     """One fault, to which the operator may respond once its notice is overdue."""
     duration_s = rng.choice([5, 45, 150, 330, 420, math.inf, math.inf])
-    largest = 600 if (flow.way, kind) == ("http", "errors") else 150  # enough to get all of a circuit breaker's probes
+    largest = 600 if (flow.way, kind) in _BREAKER_FAULTS else 150  # enough to get all of a circuit breaker's probes
     options = {"backlog": rng.choice([1, 5, 26, largest]), "retry_after_s": rng.choice([None, 30, HOUR, HOUR])}
     _add_fault(scenario, victims, flow, kind, FAULT_AT, duration_s, **options)
     at, scope = FAULT_AT + 360, rng.choice(["tenant", "type"])
@@ -178,7 +184,7 @@ def _incident(scenario, rng, flow, victims, kind):
 
 def _blip(scenario, rng, flow):
     """A fault that the first few retries outlast."""
-    kind = rng.choice([kind for kind in FAULTS if kind not in WAYS[flow.way].fatal])
+    kind = rng.choice([kind for kind in WAYS[flow.way].temporary_faults if kind not in WAYS[flow.way].fatal])
     options = {"backlog": rng.choice([1, 5, 26]), "retry_after_s": rng.choice([None, 2])}
     _add_fault(scenario, rng.choice(VICTIMS), flow, kind, FAULT_AT, rng.choice([2, 5]), **options)
     _add_traffic(scenario, rng, 0, 480)
@@ -186,7 +192,11 @@ def _blip(scenario, rng, flow):
 
 def _burst(scenario, rng, flow):
     """One tenant's healthy backlog, which needs over five minutes unless it is of webhooks or rows."""
-    scenario.add_jobs(flow, FAULT_AT, 300, takes_s=24 if flow.way in ("task", "django") else 12)
+    if flow.way == "service":
+        for number in range(rng.choice([1, 5])):
+            scenario.add_jobs(flow._replace(type=f"long.{number}"), FAULT_AT + 10 * number, 12, takes_s=180)
+    else:
+        scenario.add_jobs(flow, FAULT_AT, 300, takes_s=24 if flow.way in ("task", "django") else 12)
     _add_traffic(scenario, rng, 0, 720)
 
 
@@ -212,9 +222,8 @@ def _storm(scenario, rng, flow):
         way = rng.choice([scenario.way, scenario.way, "task", "http"])
         victim = Flow(way, rng.choice(TENANTS), rng.choice(TYPES))
         duration_s = rng.choice([5, 90, 200])
-        _add_fault(
-            scenario, rng.choice(VICTIMS), victim, rng.choice(FAULTS), start, duration_s, backlog=4, retry_after_s=60
-        )
+        victims, kind = rng.choice(VICTIMS), rng.choice(WAYS[way].temporary_faults)
+        _add_fault(scenario, victims, victim, kind, start, duration_s, backlog=4, retry_after_s=60)
     for at in range(530, HOUR, 480):
         scenario.steps.append(Step(at, rng.choice(["acknowledge", "cancel", "recover"]), flow))
     _add_traffic(scenario, rng, 0, HOUR + FAULT_AT, every_s=200)

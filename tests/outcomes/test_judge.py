@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 from tests.outcomes.judge import Judge
-from tests.outcomes.scenario import FAULTS, VICTIMS, WAYS, Fault, Flow, Scenario, Step, generate
+from tests.outcomes.scenario import VICTIMS, WAYS, Fault, Flow, Scenario, Step, generate
 
 VICTIM, HEALTHY = Flow("task", "acme", "sync"), Flow("task", "globex", "sync")
 
@@ -62,6 +62,6 @@ def test_300_seeds_cover_every_combination():
         (fault.way, fault.kind, tuple(name for name in ("job", "tenant", "type") if getattr(fault, name) is not None))
         for fault in faults
     }
-    assert covered >= set(product(WAYS, FAULTS, VICTIMS))
+    assert covered >= {(way, *rest) for way in WAYS for rest in product(WAYS[way].temporary_faults, VICTIMS)}
     profiles = ("incident", "blip", "burst", "day", "maintenance", "storm")
     assert {(scenario.way, scenario.profile) for scenario in scenarios} == set(product(WAYS, profiles))

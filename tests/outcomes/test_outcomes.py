@@ -1,13 +1,15 @@
 """Random faults at default settings: nothing fails silently, and no tenant's failure stops another."""
 
 import json
+import math
 import os
+import pickle
 import subprocess
 import sys
 
 import pytest
-from tests.outcomes.judge import Judge
-from tests.outcomes.scenario import EPOCH_S, generate
+from tests.outcomes.judge import NOTICE_WITHIN_S, Judge
+from tests.outcomes.scenario import EPOCH_S, Fault, Flow, Scenario, generate
 from tests.state_machine.seeds import cases
 from tests.support.services.django6 import django6_python
 from tests.support.services.needs import ROOT
@@ -15,9 +17,11 @@ from tests.support.services.needs import ROOT
 from redrive import Redrive
 
 pytestmark = pytest.mark.slow
-DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 59, 136, 268), "postgres": (69, 83)}
-"""0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 59, for one
-tenant's errors in 83, and for one tenant's shorter period in 136."""
+DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69, 80)}
+"""0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 56, for one
+tenant's errors in 80, and for one tenant's shorter period in 136. Seed 41 has a declared service."""
+SLOWED_POLLS_S = 40
+"""The simulation polls rarely, so even an idle worker may need this long to start the first job of a type."""
 
 
 def observe(scenario, url):
@@ -25,14 +29,14 @@ def observe(scenario, url):
     with Redrive(url, clock=lambda: EPOCH_S * 10**6) as app:
         app.init()
     interpreter = django6_python() if scenario.way == "django" else sys.executable
-    command = [interpreter, "-m", "tests.outcomes.play", str(scenario.seed), url]
+    command = [interpreter, "-m", "tests.outcomes.play", "-", url]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
     environment["PYTHONHASHSEED"] = "0"  # which rules out the fork server
     process = subprocess.run(
-        command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=900, check=False
+        command, cwd=ROOT, env=environment, capture_output=True, input=pickle.dumps(scenario), timeout=900, check=False
     )
     if process.returncode or process.stderr:
-        pytest.fail(f"{scenario}\n{process.stderr[-3000:]}", pytrace=False)
+        pytest.fail(f"{scenario}\n{process.stderr.decode()[-3000:]}", pytrace=False)
     return json.loads(process.stdout)
 
 
@@ -43,3 +47,45 @@ def test_harm_is_announced_and_spares_other_tenants(url, seed):
     if violations := judge.violations():
         lines = [f"{rule}: {violation}" for rule, violation in violations.items()]
         pytest.fail("\n".join([*lines, str(scenario), judge.timeline()]), pytrace=False)
+
+
+def play_beside_short_jobs(scenario, url, start):
+    """Add a service's short jobs until the end. Return the judge, and the longest wait of those jobs."""
+    flow = Flow("service", "globex", "sync")
+    for at in range(start, scenario.end - 30, 20):
+        scenario.add_jobs(flow, at)
+    judge = Judge(scenario, **observe(scenario, url))
+    due_times = [job.due_at for job in scenario.jobs if job.flow == flow]
+    return judge, max(done - due for due, done in zip(due_times, judge.successes[flow], strict=True))
+
+
+@pytest.mark.full_except("sqlite")
+def test_three_minute_jobs_run_once_and_do_not_delay_short_ones(url):
+    scenario = Scenario(0, "burst", "service", end=520)
+    for number in range(5):
+        scenario.add_jobs(Flow("service", "acme", f"long.{number}"), 5 + 20 * number, 2, takes_s=180)
+    judge, wait_s = play_beside_short_jobs(scenario, url, 1)
+    assert {tuple(result for _, result in judge.histories[job.id]) for job in scenario.jobs} == {("start", "ok")}
+    assert wait_s < SLOWED_POLLS_S
+    assert not judge.notices
+
+
+@pytest.mark.full_except("sqlite")
+def test_long_probe_after_an_outage_does_not_stop_short_jobs(url):
+    scenario = Scenario(0, "incident", "service", end=300, faults=[Fault("service", "proxy", 0, 45)])
+    for number in range(80):
+        scenario.add_jobs(Flow("service", f"t{number}", f"long.{number % 2}"), 1, takes_s=180)
+    _, wait_s = play_beside_short_jobs(scenario, url, 60)
+    assert wait_s < SLOWED_POLLS_S + 20  # two reviews of the circuit breaker
+
+
+@pytest.mark.full_except("sqlite")
+def test_hung_job_behind_running_duplicates_is_announced_until_it_ends(url):
+    faults = [Fault("service", "delay", 65, 420, job=0), Fault("service", "hanging", 0, 420, job=0)]
+    scenario = Scenario(0, "incident", "service", end=660, faults=faults)
+    scenario.add_jobs(Flow("service", "acme", "sync"), 45)
+    judge, _ = play_beside_short_jobs(scenario, url, 1)
+    assert [result for _, result in judge.histories[0][1:4:2]] == ["hanging", "delay"]
+    (alert,) = judge.alerts.values()
+    assert alert.notices[0][0] < judge.histories[0][3][0] + NOTICE_WITHIN_S
+    assert 420 < alert.resolved_at < math.inf

@@ -5,15 +5,20 @@ A driver gets the :class:`World`, and has ``submit(jobs)``, ``names(flow)`` for 
 """
 
 import asyncio
+import base64
 import contextlib
 import json
+import os
 import time
+import tomllib
 from dataclasses import replace
 
 from tests.outcomes.scenario import BYSTANDER, TENANTS, TYPES
 
 from redrive import DestinationSettings, Event, Permanent, Retry
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
+from redrive.webhooks.service_options import parse_services
+from redrive.webhooks.services import DeclaredServices
 
 
 class Driver:
@@ -111,6 +116,9 @@ class HttpJobs(Driver):
         self.world.record(job_id, result)
         if failure := {"hanging": Fault.TIMEOUT, "dropped": Fault.LOST}.get(result):
             return TransportFailure(Phase.SEND, failure, sent=True)
+        return self.response(job_id, result, fault)
+
+    def response(self, job_id, result, fault):
         headers = ((b"retry-after", b"%d" % fault.retry_after_s),) if fault and fault.retry_after_s else ()
         return Response({"ok": 204, "errors": 500, "rejection": 422, "throttling": 429}[result], headers)
 
@@ -120,7 +128,44 @@ class HttpJobs(Driver):
         )
 
     def names(self, flow):
-        return [f"http/jobs.{flow.type}", self.destination]
+        return [f"http/{self.prefix}.{flow.type}", self.destination]
+
+
+class ServiceJobs(HttpJobs):
+    prefix = "app"
+    declaration = """
+        [app]
+        url = "env:APP_URL"
+        secret = "env:APP_SECRET"
+        job_types = ["app.**"]
+        types."app.sync" = { timeout = "20s", max_attempts = 30 }
+        types."app.mail" = { concurrency = 4 }
+        types."app.long.*" = { timeout = "5m" }
+    """
+
+    def set_up(self):
+        secret = "whsec_" + base64.b64encode(os.urandom(32)).decode()
+        os.environ.update(APP_URL=self.world.serve("/app", self.respond), APP_SECRET=secret)
+        services = parse_services(tomllib.loads(self.declaration))
+        DeclaredServices(self.app.ledger, services, self.app.address_policy).apply()
+        self.destination = self.app.destinations.get("app").destination_id
+
+    def response(self, job_id, result, fault):
+        error = {"name": "TypeError", "message": "no order", "stack": "    at run (/app/jobs.js:7:3)"}
+        match result:
+            case "errors":
+                status, body = 500, json.dumps({"outcome": "error", "error": error})
+            case "rejection":
+                status, body = 422, json.dumps({"outcome": "permanent", "error": error})
+            case "delay":  # as for a running duplicate
+                status, body = 409, json.dumps({"outcome": "delay", "seconds": 30})
+            case "throttling" if job_id % 3 == 2:  # the others meet a proxy's rate limit
+                status, body = 429, json.dumps({"outcome": "delay", "seconds": fault.retry_after_s or 5})
+            case "proxy":
+                status, body = 404 if job_id % 2 else 502, "<h1>No upstream</h1>"
+            case _:
+                return super().response(job_id, result, fault)
+        return Response(status, (), body.encode())
 
 
 class Webhooks(HttpJobs):

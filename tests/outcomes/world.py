@@ -9,7 +9,7 @@ from functools import partial
 from pkgutil import resolve_name
 from urllib.parse import urlsplit
 
-from tests.outcomes.scenario import WAYS
+from tests.outcomes.scenario import QUICK_S, WAYS
 from tests.outcomes.simulated_time import ignore_other_processes
 
 from redrive import AddressPolicy, Redrive
@@ -47,7 +47,9 @@ class World:
         self.record(job_id, "start")
         job, now = self.scenario.jobs[job_id], self.clock.now()
         fault = self.scenario.fault_of(job, now)
-        return fault, fault.end - now if fault and fault.kind == "hanging" else job.takes_s
+        if fault is None:
+            return None, job.takes_s
+        return fault, fault.end - now if fault.kind == "hanging" else QUICK_S
 
     def record(self, job_id, result):
         self._events.append((self.clock.now(), job_id, result))
