@@ -13,8 +13,8 @@ from dataclasses import MISSING, dataclass, fields, is_dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from redrive.domain.instants import read_instant
 from redrive.errors import InvalidInput
+from redrive.ledger.times import read_instant
 
 Read = Callable[[Any, str, Any], Any]
 """Parser that takes (JSON value, parameter path, caller) and returns the value or raises :class:`InvalidInput`."""
@@ -271,7 +271,7 @@ def _read_any(value: Any, param: str, caller: Any) -> Any:
 
 
 def _read_timestamp(value: Any, param: str, caller: Any) -> datetime:
-    return read_instant(read_text(value, param, caller), param)
+    return read_instant(read_text(value, param, caller), param, now=caller.now)
 
 
 _SIMPLE_SHAPES: Final[Mapping[Any, FieldParser]] = {

@@ -10,6 +10,7 @@ import typer
 
 from redrive.cli.values import read_seconds
 from redrive.domain.policy import Jitter, OnUnknown, Policy
+from redrive.domain.quantities import parse_size
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -183,12 +184,11 @@ OPTIONS: Final[Mapping[str, Any]] = {
         "Characters of an error response to store after redaction, up to 1000 (default: 0)",
         "N",
     ),
-    "max_response_body": _option(
-        int,
+    "max_response_body": _text_option(
         "--max-response-body",
         _RESPONSE_PANEL,
-        "Maximum bytes of a response body to read (default: 65536)",
-        "BYTES",
+        "Maximum size of a response body to read (default: 64KiB)",
+        "SIZE",
     ),
 }
 ADD_OPTIONS: Final = {name: option for name, option in OPTIONS.items() if name != "url"}
@@ -210,6 +210,7 @@ _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "event_types": tuple,
     "signatures": tuple,
+    "max_response_body": lambda text: parse_size(text, "max_response_body"),
     "headers": lambda items: tuple(map(_parse_header, items)),
     "secrets": lambda items: tuple(map(SigningSecret, items)),
     "overrides": lambda items: tuple(map(_parse_override, items)),
@@ -223,9 +224,7 @@ def settings_from_options(
     values = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
     changes: dict[str, Any] = _default_values(clear or [])
     policy: dict[str, Any] = {name: values.pop(name) for name in _POLICY_FIELDS if name in values}
-    timeouts = {
-        name: read_seconds(values.pop(name), f"{name}_seconds_until_wakeup") for name in _TIMEOUTS if name in values
-    }
+    timeouts = {name: read_seconds(values.pop(name), f"{name}_timeout") for name in _TIMEOUTS if name in values}
     for name, value in values.items():
         changes[name] = _READERS[name](value) if name in _READERS else value
     if policy:

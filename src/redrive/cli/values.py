@@ -5,15 +5,16 @@ from __future__ import annotations
 import errno
 import re
 import sys
-from datetime import timedelta
+import time
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from redrive.domain.instants import read_instant as read_instant
-from redrive.domain.instants import read_past as read_past
 from redrive.domain.text import as_utf8
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
+from redrive.ledger import times
+from redrive.ledger.times import read_past as read_past
 
 _JSON_START: Final = re.compile(
     rb"""\s*(?:[\[{"0-9]|[+-]\s*(?:[0-9]|Inf)|(?:true|false|null|none|undefined|nan|infinity)\s*\Z)""", re.IGNORECASE
@@ -75,6 +76,11 @@ def read_event(text: str, limit: int, content_type: str) -> bytes:
 def looks_like_json(body: bytes) -> bool:
     """Guess whether an invalid body was meant as JSON: it is blank, starts like JSON or is a literal such as NaN."""
     return not body.strip() or _JSON_START.match(body) is not None
+
+
+def read_instant(text: str, param: str) -> datetime:
+    """Parse a time, which may be relative to this host's clock."""
+    return times.read_instant(text, param, now=time.time_ns() // 1000)
 
 
 def read_seconds(text: str, param: str) -> float:

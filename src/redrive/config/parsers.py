@@ -12,13 +12,14 @@ from redrive._compat import lazy_names
 from redrive.config.alert_target import parse_alert_target
 from redrive.config.limits import format_table
 from redrive.config.portal import parse_portal_options
-from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
+from redrive.domain.quantities import parse_size
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.times import read_instant
 from redrive.queues.url import check_mechanism, redacted
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.secrets import parse_ref
@@ -32,7 +33,6 @@ AS_SLOTS: Final = "slots"
 """The value of ``threads`` that means one thread per slot."""
 OFF: Final = "off"
 """The value of ``console`` that disables the console."""
-_UNITS: Final = {"": 1, "B": 1, "KIB": 1024, "MIB": MIB, "KB": 1000, "MB": 1_000_000}
 _PUBLIC_URL: Final = re.compile(
     r"(?P<origin>https?://([\w.-]+|\[[0-9a-f:]+\])(:\d{1,5})?)?(?P<prefix>(/[\w~-][\w.~-]*)*)/?",
     re.ASCII | re.IGNORECASE,
@@ -171,24 +171,12 @@ def _parse_import_path(raw: Any, name: str) -> str:
     return str(raw)
 
 
-def _parse_size(raw: Any, name: str) -> int:
+def _parse_payload_size(raw: Any, name: str) -> int:
     if isinstance(raw, str):
-        digits = raw.rstrip("BKMiIbkm ")
-        unit = raw[len(digits) :].strip().upper()
-        if not digits.isascii() or not digits.isdecimal() or len(digits) > 12 or unit not in _UNITS:
-            raise InvalidSetting("a size in bytes, for example 65536, 256KiB or 1MiB")
-        raw = int(digits) * _UNITS[unit]
+        raw = parse_size(raw, name)
     if isinstance(raw, bool) or not isinstance(raw, int) or not 1 <= raw <= 256 * MIB:
         raise InvalidSetting("1 byte to 256 MiB")
     return raw
-
-
-def _parse_memory(raw: Any, name: str) -> int:
-    units = {**_UNITS, "GIB": 1024 * MIB, "GB": 1_000_000_000}
-    match = re.fullmatch(r"(\d{1,15}(?:\.\d{1,3})?) ?([a-z]*)", str(raw), re.ASCII | re.IGNORECASE)
-    if match is None or match[2].upper() not in units:
-        raise InvalidSetting("a size with a unit, for example 512MiB or 2GiB")
-    return int(float(match[1]) * units[match[2].upper()])
 
 
 def _parse_seconds(raw: Any, name: str) -> float:
@@ -297,9 +285,9 @@ RETENTION: Final = ValueType(
 )
 SECRET_REFERENCES: Final = ValueType(_parse_references, "REF", _list_from_text, cli_type=list[str])
 SHARE: Final = ValueType(_parse_fraction, "N")
-SIZE: Final = ValueType(_parse_size, "SIZE")
+SIZE: Final = ValueType(_parse_payload_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")
-MEMORY: Final = ValueType(_parse_memory, "SIZE")
+MEMORY: Final = ValueType(parse_size, "SIZE")
 THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)
 TIME: Final = ValueType(_parse_time, "TIME")
 VERSION: Final = ValueType(check_label, "VERSION")

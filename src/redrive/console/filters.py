@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import Enum
 from typing import Any, Final, TypeVar
 
 from redrive.console.request_context import RequestContext, UserContext
 from redrive.console.search_syntax import parse_whole_number
-from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
@@ -18,7 +17,7 @@ from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, Paramete
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL as NO_DESTINATION_LABEL
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import format_iso
+from redrive.ledger.times import format_iso, read_past
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 AMBIGUITY_CHOICES: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
@@ -50,7 +49,7 @@ Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 
 def parse_past_time(asked: RequestContext, name: str, now: int) -> int | None:
     """Parse a parameter such as ``3h`` (ago) or an ISO 8601 time into UTC microseconds."""
-    return read_past(asked.param(name), now, name)
+    return read_past(asked.param(name), now, name, zone=UTC)
 
 
 def time_range_params(asked: RequestContext) -> dict[str, str] | None:
@@ -74,7 +73,7 @@ def _parse_parameter(visit: UserContext, name: str) -> Any:
     if name == "redrive":
         return visit.app.plans.show(text, actor=visit.actor).id
     if parameter.kind is datetime:
-        return read_past(text, visit.now, name)
+        return read_past(text, visit.now, name, zone=UTC)
     if parameter.kind is bool:
         return text != "0"
     if parameter.kind is int:

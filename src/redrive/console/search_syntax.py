@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.instants import read_past
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter, Parameter
+from redrive.ledger.times import read_past
 
 MAX_LENGTH: Final = 2_000
 """Maximum number of characters in a search."""
@@ -124,13 +124,10 @@ def parse_whole_number(text: str, param: str, maximum: int) -> int:
 
 def _encode_time(text: str, now: int, name: str) -> str:
     """Validate an age or a timestamp. A timestamp without a time zone is in UTC, like every time in the console."""
-    if match := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?", text):
-        text = f"{match[1]}T{match[2] or '00:00'}Z"
     try:
-        read_past(text, now, name)
-    except InvalidInput:
-        hint = f"for example {name}:3h or {name}:2026-08-21T03:00"
-        raise InvalidInput(f"{name} must be an age or a timestamp", hint=hint) from None
+        read_past(text, now, name, zone=UTC)
+    except InvalidInput as exc:
+        raise InvalidInput(exc.message, hint=f"for example {name}:3h or {name}:2026-08-21T03:00") from None
     return text
 
 

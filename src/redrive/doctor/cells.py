@@ -13,6 +13,7 @@ from redrive.doctor.entry import LogStep
 from redrive.domain.units import DAY, SECOND
 from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput
+from redrive.ledger.times import read_instant
 
 _STATUS_WORDS: Final = {
     LogStep.ENQUEUED: "enqueued queued added waiting sent created scheduled published pending delayed accepted",
@@ -34,7 +35,6 @@ _LOCAL_TIME: Final = re.compile(
 _TEXT_FORMAT_HINT: Final = (
     "export the log again without saving it from a spreadsheet, or format the column as text first"
 )
-_KIBANA_FORMAT: Final = "%b %d, %Y @ %H:%M:%S.%f"
 _ISO_HINT: Final = "write it as 2026-12-01T08:00:00Z, or as Unix time"
 _EARLIEST: Final = 10**9 * SECOND  # 2001; a smaller number is a spreadsheet serial date or not a time
 _LATEST: Final = 230 * 366 * DAY  # 2200
@@ -145,8 +145,8 @@ def _parse_time(value: Any, location: str, day_first: bool | None) -> int:
     if match := _LOCAL_TIME.fullmatch(text):
         return _parse_local_time(match, text, location, day_first)
     try:
-        return _to_microseconds(datetime.strptime(text, _KIBANA_FORMAT).replace(tzinfo=UTC))
-    except ValueError:
+        return _to_microseconds(read_instant(text, "time", zone=UTC))
+    except InvalidInput:
         raise _invalid_time_error(text, location, _ISO_HINT) from None
 
 

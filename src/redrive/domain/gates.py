@@ -10,14 +10,13 @@ from __future__ import annotations
 import enum
 import hashlib
 import math
-import re
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 from warnings import warn
 
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.quantities import parse_rate
 from redrive.domain.units import MINUTE, UnitWarning, looks_like_seconds
-from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 
 FOREVER: Final = 2**63 - 1
@@ -145,15 +144,10 @@ class Rate:
 
     @classmethod
     def parse(cls, text: str) -> Rate:
-        """Parse ``5/s``, ``100/min``, ``500/h``, ``10000/d`` or ``30/10s``. Raises :class:`InvalidInput`."""
-        match = _RATE.fullmatch(text.strip()) if isinstance(text, str) else None
-        if match is None:
-            raise InvalidInput("not a rate", param="rate", hint="for example 5/s, 100/min, 500/h or 30/10s")
-        period = match[2] if match[2][0].isdigit() else "1" + match[2]
-        return cls(int(match[1].replace("_", "")), duration_us(period.replace("min", "m"), "rate"))
+        """Parse text such as ``5/s``, ``0.5/s``, ``1000 per day`` or ``30/10s``. Raises :class:`InvalidInput`."""
+        return cls(*parse_rate(text))
 
 
-_RATE: Final = re.compile(r"([0-9][0-9_]{0,8}) ?/ ?([0-9]{0,13}(?:us|ms|s|min|m|h|d))")
 _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s": 1_000_000, "ms": 1000, "us": 1}
 
 

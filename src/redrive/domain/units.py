@@ -9,7 +9,10 @@ SECOND: Final = 1_000_000
 MINUTE: Final = 60 * SECOND
 HOUR: Final = 60 * MINUTE
 DAY: Final = 24 * HOUR
-TEN_YEARS: Final = 3660 * DAY
+MONTH: Final = 31 * DAY
+YEAR: Final = 366 * DAY
+"""Months and years have their greatest length, so that no retention period ends early."""
+TEN_YEARS: Final = 10 * YEAR
 """The maximum allowed duration: ten years, with room for leap days."""
 _UNITS: Final = (("d", DAY), ("h", HOUR), ("m", MINUTE), ("s", SECOND), ("ms", 1000), ("us", 1))
 _UNIX_SECONDS_IN_2001: Final = 10**9

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import cast
 
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS, Microseconds
+from redrive.domain.quantities import is_bare_number, parse_duration
+from redrive.domain.units import SECOND, TEN_YEARS, Microseconds
 from redrive.errors import InvalidInput
 
 MAX_NAME = 200
@@ -106,18 +106,6 @@ def check_event_type(value: object, param: str = "event_type") -> str:
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
-_UNITS: Mapping[str, int] = {
-    "w": 7 * DAY,
-    "d": DAY,
-    "h": HOUR,
-    "m": MINUTE,
-    "s": SECOND,
-    "ms": 1_000,
-    "us": 1,
-}
-_UNIT_ORDER = list(_UNITS)
-_DURATION_PART = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))? ?(ms|us|[wdhms])", re.ASCII)
-_BARE_NUMBER = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))?", re.ASCII)
 
 
 def check_event_version(value: object, param: str = "version") -> int:
@@ -151,8 +139,7 @@ def utc_us(value: datetime, param: str = "at") -> int:
 def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
     """Convert a duration of up to ten years to microseconds.
 
-    Accepts a timedelta, a number of seconds, or a string such as ``15m``, ``1h30m``, ``500ms``, ``2 s`` or ``1.5h``.
-    The units ``w d h m s ms us`` may each appear once, in that order; the default is seconds. Raises
+    Accepts a timedelta, a number of seconds, or text such as ``15m``, ``1h30m``, ``90 days`` or ``PT15M``. Raises
     :class:`InvalidInput` for negative, non-finite or longer values, booleans and other types.
     """
     if isinstance(value, bool):
@@ -167,7 +154,7 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
         # Clamp first, because multiplying a huge float can overflow to infinity.
         total_us = round(min(max(value, -1.0), 4e9) * SECOND) if value >= 0 else -1
     elif isinstance(value, str):
-        total_us = _parse_duration_text(value, param)
+        total_us = parse_duration(value, param)
     else:
         raise InvalidInput(f"{param} must be a duration, not {type(value).__name__}", param=param)
     if total_us < 0:
@@ -180,7 +167,7 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
 def long_duration_us(value: timedelta | float | str, param: str) -> int:
     """Read a duration that is usually hours or days long, so that ``24`` must not be taken for seconds."""
     period_us = duration_us(value, param)
-    if period_us and str(value).strip().replace(".", "", 1).isdigit():
+    if period_us and is_bare_number(str(value)):
         raise InvalidInput(f"{param} needs a unit", param=param, hint=f'for example "{value}h" or "{value}d"')
     return period_us
 
@@ -190,35 +177,3 @@ def seconds(value: timedelta | float | str, param: str = "duration") -> float:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return value
     return duration_us(value, param) / 1e6
-
-
-def _parse_duration_text(text: str, param: str) -> int:
-    """Parse text such as ``90`` or ``1h30m`` into microseconds. Return -1 if negative, for the caller to reject."""
-    trimmed = text.strip(" ")
-    if re.match(r"-[0-9]", trimmed):
-        return -1
-    if match := _BARE_NUMBER.fullmatch(trimmed):
-        return _amount_us(match[1], match[2], _UNITS["s"])
-    total_us = position = 0
-    last_unit_index = -1
-    while position < len(trimmed):
-        match = _DURATION_PART.match(trimmed, position)
-        if match is None or _UNIT_ORDER.index(match[3]) <= last_unit_index:
-            # Malformed, or a unit is repeated or out of order. This index triggers the error below.
-            last_unit_index = len(_UNIT_ORDER)
-            break
-        last_unit_index = _UNIT_ORDER.index(match[3])
-        total_us += _amount_us(match[1], match[2], _UNITS[match[3]])
-        position = match.end()
-        if trimmed[position : position + 1] == " ":
-            position += 1
-    if last_unit_index in (-1, len(_UNIT_ORDER)):
-        raise InvalidInput(f"{param} is not a duration", param=param, hint="for example 500ms, 15m or 1h30m")
-    return total_us
-
-
-def _amount_us(integer_part: str, fraction: str | None, unit_us: int) -> int:
-    if fraction is None:
-        return int(integer_part) * unit_us
-    scale: int = 10 ** len(fraction)
-    return (int(integer_part + fraction) * unit_us + scale // 2) // scale

@@ -15,7 +15,7 @@ from redrive.domain.delivery import AcceptResult, Disposition, HoldReason
 from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Rate
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.instants import read_past
+from redrive.domain.instants import is_age
 from redrive.domain.options import integer_in, one_of
 from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
@@ -46,6 +46,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import hold_word
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.times import read_past
 from redrive.ledger.tx import Tx
 from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.publish import Event
@@ -307,7 +308,7 @@ def _choose_example(endpoint: StoredEndpoint, catalog: Sequence[CatalogEntry], e
 def _read_time(value: datetime | timedelta | str, now: int, param: str) -> int:
     """Convert a time, or an age before ``now``, to Unix microseconds."""
     if isinstance(value, str):
-        if value.strip().isdigit():
+        if value.strip().isdigit() and is_age(value):
             long_duration_us(value, param)
         return read_past(value, now, param) or 0
     return now - duration_us(value, param) if isinstance(value, timedelta) else utc_us(value, param)

@@ -1,11 +1,15 @@
-"""Formatting of timestamps and durations."""
+"""Formatting of timestamps and durations, and parsing of times with this host's time zone database."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
+from functools import partial
 from typing import Final
+from zoneinfo import ZoneInfo
 
+from redrive.domain import instants
 from redrive.domain.units import DAY
+from redrive.errors import InvalidInput
 
 _MIN_DATETIME: Final = datetime(1, 1, 1, tzinfo=UTC)
 _FIRST_DAY: Final = -719_162  # counted from 1970-01-01
@@ -61,3 +65,19 @@ def format_ago(us: int, now: int) -> str:
     if distance_us < 1_000_000:
         return "now"
     return f"in {format_whole_seconds(distance_us)}" if us > now else f"{format_whole_seconds(distance_us)} ago"
+
+
+def time_zone(name: str) -> tzinfo:
+    """Look up a time zone by name. Raises :class:`InvalidInput` if this host does not have it."""
+    if name == "UTC":
+        return UTC
+    try:
+        return ZoneInfo(name)
+    except (ValueError, OSError, LookupError):  # also covers paths and files that are not zone data
+        raise InvalidInput(
+            f"unknown time zone {name!r}", param="timezone", hint="use an IANA name such as Europe/Berlin"
+        ) from None
+
+
+read_instant: Final = partial(instants.read_instant, find_zone=time_zone)
+read_past: Final = partial(instants.read_past, find_zone=time_zone)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Final
 
 from redrive.endpoints.records import Endpoint
 from redrive.errors import InvalidInput
+from redrive.ledger.times import read_instant
 from redrive.webhooks.endpoint_template import CatalogEntry
 
 PERIODS: Final = {"1h": "The last hour", "24h": "The last 24 hours", "7d": "The last 7 days", "30d": "The last 30 days"}
@@ -87,9 +88,9 @@ def read_since(form: Mapping[str, str]) -> datetime | str:
     if (period := form.get("period", "")) in PERIODS:
         return period
     try:
-        local_time = datetime.fromisoformat(form.get("since", "")).replace(tzinfo=UTC)
-        since = local_time + timedelta(minutes=int(form.get("utc_offset") or 0))
-    except (ValueError, OverflowError):
+        zone = timezone(-timedelta(minutes=int(form.get("utc_offset") or 0)))
+        since = read_instant(form.get("since", ""), "since", zone=zone).astimezone(UTC)
+    except (InvalidInput, ValueError, OverflowError):
         raise InvalidInput("enter a complete date and time", param="since") from None
     if since > datetime.now(UTC):
         raise InvalidInput("enter a time in the past", param="since")

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Rate
-from redrive.domain.instants import read_past
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.values import duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
@@ -27,6 +26,7 @@ from redrive.ledger.queries.criteria import (
     Parameter,
     to_filter_value,
 )
+from redrive.ledger.times import read_past
 from redrive.process.argument_types import require_type
 from redrive.verbs.context import VerbContext, sole_id
 

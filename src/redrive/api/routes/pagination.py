@@ -12,13 +12,13 @@ from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
 from redrive.domain.gates import Rate
-from redrive.domain.instants import read_past
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
     to_filter_value,
 )
+from redrive.ledger.times import read_past
 
 T = TypeVar("T")
 Past = Annotated[

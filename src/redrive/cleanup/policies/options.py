@@ -37,14 +37,15 @@ from redrive.domain.options import (
     string,
 )
 from redrive.domain.policy import JOBS
-from redrive.domain.units import DAY
+from redrive.domain.quantities import is_bare_number, parse_duration, size_in
+from redrive.domain.units import DAY, YEAR
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
 _MAX_TIMEOUT_MS: Final = 600_000
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
-_CALENDAR_PATTERN: Final = re.compile(r"([0-9]{1,3}) ?(y|mo)")
+_MAX_KEEP_YEARS: Final = 999
 _PERCENT_PATTERN: Final = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,6})?) ?%")
 _REQUIRED_OPTIONS: Final = {
     "table": 'for example, table = "note"',
@@ -299,7 +300,7 @@ def _read_rate(raw: object, option: str) -> Rate:
 
 
 def _read_health(raw: object, option: str) -> Health:
-    readers = {"replica_lag": optional(duration_us), "wal_backlog": optional(integer_in(1, 2**62))}
+    readers = {"replica_lag": optional(duration_us), "wal_backlog": optional(size_in(1, 2**62))}
     values = _read_options(
         raw, readers | {"vacuum": boolean, "query": errors_at(param=option)(optional(string))}, option
     )
@@ -309,12 +310,12 @@ def _read_health(raw: object, option: str) -> Health:
 
 
 def _read_keep_us(raw: timedelta | float | str, option: str) -> int:
-    """Parse a retention period into microseconds. Twelve months count as one year."""
-    calendar_match = _CALENDAR_PATTERN.fullmatch(raw) if isinstance(raw, str) else None
-    if calendar_match is None:
+    """Parse a retention period into microseconds. With a unit, it can be longer than other durations."""
+    if not isinstance(raw, str) or is_bare_number(raw):
         return duration_us(raw, option)
-    years, months = divmod(int(calendar_match[1]), 12 if calendar_match[2] == "mo" else 1)
-    return years * PERIOD_UNITS["y"] + months * PERIOD_UNITS["mo"]
+    if (period_us := parse_duration(raw, option)) > _MAX_KEEP_YEARS * YEAR:
+        raise InvalidInput(f"{option} is longer than {_MAX_KEEP_YEARS} years", param=option)
+    return period_us
 
 
 def _read_timeout_ms(raw: timedelta | float | str, option: str) -> int:

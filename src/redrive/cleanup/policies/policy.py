@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from redrive.domain.gates import Rate
 from redrive.domain.payload import canonical_json
-from redrive.domain.units import DAY, HOUR, SECOND
+from redrive.domain.units import DAY, HOUR, MONTH, SECOND, YEAR
 
 UNITS: Final = {"s": 1_000_000, "ms": 1000, "us": 1}
 """Units of numeric timestamps, in microseconds."""
-PERIOD_UNITS: Final = {"s": SECOND, "h": HOUR, "d": DAY, "w": 7 * DAY, "mo": 31 * DAY, "y": 366 * DAY}
+PERIOD_UNITS: Final = {"s": SECOND, "h": HOUR, "d": DAY, "w": 7 * DAY, "mo": MONTH, "y": YEAR}
 """Units of retention periods. Months and years have their greatest length, so no row is deleted early."""
 MIN_RETENTION: Final = HOUR
 """Minimum retention period."""

@@ -16,7 +16,6 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations, work_type_of
-from redrive.domain.instants import read_past
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.domain.services import type_policy
 from redrive.domain.values import long_duration_us
@@ -26,6 +25,7 @@ from redrive.insight.tuning.history import RetryHistory, read_histories
 from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.stats.attempt_history import HistoryFilter
+from redrive.ledger.times import read_past
 from redrive.simulation import report
 from redrive.simulation.tuning import change, page
 from redrive.simulation.tuning.export import scenario_text

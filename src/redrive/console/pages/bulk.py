@@ -16,6 +16,7 @@ from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.delivery import Disposition
+from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery_rules import is_same_person
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import BoundedQueries
@@ -126,11 +127,6 @@ def _is_large_selection(visit: UserContext) -> bool:
     return page.next is not None
 
 
-def _normalize_rate(text: str) -> str | None:
-    text = text.strip()
-    return f"{text}/s" if text.isdecimal() else text or None
-
-
 def _with_sample(visit: UserContext, report: BulkReport) -> dict[str, Any]:
     return {"report": report, "sample": [visit.app.operations.show(delivery_id) for delivery_id in report.sample]}
 
@@ -167,7 +163,7 @@ def retry(visit: UserContext) -> Response:
     preview, reason, rate = (
         _confirmed_preview(visit),
         visit.form.get("reason", ""),
-        _normalize_rate(visit.form.get("rate", "")),
+        per_second_by_default(visit.form.get("rate", "")) or None,
     )
     report = visit.app.bulk.retry(
         _selected_deliveries(visit), reason=reason, rate=rate, actor=visit.actor, seen=preview

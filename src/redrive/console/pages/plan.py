@@ -19,6 +19,7 @@ from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.domain.gates import Rate
 from redrive.domain.message_copy import move_problem
+from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.values import check_reason
@@ -56,7 +57,7 @@ def parse_pacing(visit: UserContext) -> Pacing:
     """Parse the form's rate, canary size, halt threshold and attempts. Raises :class:`InvalidInput`."""
     rate = visit.form.get("rate", "").strip()
     return Pacing(
-        rate=Rate.parse(f"{rate}/s" if rate.isdecimal() else rate),
+        rate=Rate.parse(per_second_by_default(rate)),
         canary=_parse_whole_number(visit.form.get("canary", ""), "canary"),
         halt_percent=_parse_whole_number(visit.form.get("halt", "").strip().removesuffix("%"), "halt"),
         attempts=_parse_whole_number(visit.form.get("attempts", ""), "attempts"),

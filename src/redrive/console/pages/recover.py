@@ -17,6 +17,7 @@ from redrive.console.pages.plan import counts_only, options
 from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
+from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
@@ -203,7 +204,7 @@ def confirm(visit: UserContext) -> Response:
             return visit.app.recoveries.start(
                 replace(selection, doubts_settled=bool(consent)),
                 reason=reason,
-                rate=f"{rate}/s" if rate.isdecimal() else rate or None,
+                rate=per_second_by_default(rate) or None,
                 resume=_resumes(visit),
                 attended=True,
                 seen=(selected_at, digest),

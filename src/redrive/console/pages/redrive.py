@@ -32,6 +32,7 @@ from redrive.console.request_context import UserContext, plan_destinations
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.gates import Rate
 from redrive.domain.plan_wording import plan_wording
+from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput
@@ -340,7 +341,7 @@ def halt(visit: UserContext) -> Response:
 
 def _form_rate(visit: UserContext) -> Rate | None:
     text = visit.form.get("rate", "").strip()
-    return Rate.parse(f"{text}/s" if text.isdecimal() else text) if text else None
+    return Rate.parse(per_second_by_default(text)) if text else None
 
 
 def resume(visit: UserContext) -> Response:

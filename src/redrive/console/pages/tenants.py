@@ -11,6 +11,7 @@ from redrive.console.pages.destinations import load_gate
 from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.quantities import per_second_by_default
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import InvalidInput
 from redrive.insight.failures.records import FailureState
@@ -51,7 +52,7 @@ def set_limit(visit: UserContext) -> Response:
     check_reason(reason)
     changes: dict[str, Any] = {}
     if (rate := visit.form.get("rate")) is not None:
-        changes["rate"] = f"{rate.strip()}/s" if rate.strip().isdecimal() else rate.strip() or None
+        changes["rate"] = per_second_by_default(rate) or None
     if (concurrency := visit.form.get("concurrency")) is not None:
         text = concurrency.strip()
         changes["concurrency"] = parse_whole_number(text, "concurrency", _MAX_CONCURRENCY) if text else None

@@ -10,6 +10,7 @@ idempotency key creates a new delivery. Keyless work leaves no tombstone.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, fields
 from typing import Any, Final, Self
@@ -93,7 +94,8 @@ class RetentionRules(Record):
             return raw
         rules = options_of(cls)
         if isinstance(raw, str):
-            pairs = [part.partition("=") for part in raw.split(",") if part.strip()]
+            parts = re.split(r",(?!\s*[0-9])", raw)  # a comma before a digit belongs to a duration
+            pairs = [part.partition("=") for part in parts if part.strip()]
             raw = {name.strip(): value.strip() for name, _, value in pairs}
             if not raw.keys() <= rules.keys():  # do not quote the text, which may be a misplaced secret
                 message = f"unknown retention rule; valid rules: {', '.join(rules)}"

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, tzinfo
-from zoneinfo import ZoneInfo
-
 from redrive.domain.timing import Cron, Every, Timing
 from redrive.domain.values import duration_us
-from redrive.errors import InvalidInput
+from redrive.ledger.times import time_zone as time_zone
 
 
 def read_timing(text: str) -> Timing:
@@ -19,15 +16,3 @@ def read_timing(text: str) -> Timing:
         return Every(duration_us(text.removeprefix("every "), "every"))
     fields = text.split()
     return Cron(" ".join(fields[:5]), time_zone(" ".join(fields[5:]) or "UTC"))
-
-
-def time_zone(name: str) -> tzinfo:
-    """Look up a time zone by name. Raises :class:`InvalidInput` if this host does not have it."""
-    if name == "UTC":
-        return UTC
-    try:
-        return ZoneInfo(name)
-    except (ValueError, OSError, LookupError):  # also covers paths and files that are not zone data
-        raise InvalidInput(
-            f"unknown time zone {name!r}", param="timezone", hint="use an IANA name such as Europe/Berlin"
-        ) from None
