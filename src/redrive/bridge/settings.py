@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.options import boolean, errors_at, integer_in, one_of, option, options_of, read_table
 from redrive.domain.policy import JOBS, OnUnknown, Policy, policy_from_table
+from redrive.domain.quantities import size_in
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
 from redrive.queues.url import SINGLE_REDIS_HINT, unsupported_redis_topology
@@ -28,6 +29,7 @@ class BrokerKind(NamedTuple):
     options: frozenset[str]
 
 
+SQS_REGION: Final = re.compile(r"(?:^|[./])sqs(?:-fips)?\.([a-z]{2,4}(?:-[a-z]+)+-\d+)\.")
 _COMMON_OPTIONS: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
 _CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog", "body", "store_headers"})
 _IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch", "store_error_message"})
@@ -138,7 +140,7 @@ class QueueSettings:
     timeout: float = option(10.0, _read_seconds, "Time limit for connecting and for each response.", unit="s")
     policy: Policy = option(JOBS, _read_policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
     max_message: int | None = option(
-        None, integer_in(1), "Message size limit, in bytes.", default_text="the broker's default"
+        None, size_in(1, 2**63), "Message size limit, such as ``256KiB``.", default_text="the broker's default"
     )
     consume: str | None = option(None, check_slug, "The handler that runs the queue's messages.")
     key: str | None = option(
@@ -214,6 +216,8 @@ class QueueSettings:
     """Returns the tenants for which a message to an integration's queue acts. Not a configuration option."""
     reader: Callable[[QueueSettings], Any] | None = None
     """Creates the reader of the task results that an integration reports. Not a configuration option."""
+    sqs_addresses: tuple[str, ...] = ()
+    """The URLs of ``queue`` and ``dead``, if they were given as URLs or ARNs."""
 
     @property
     def handler(self) -> str:
@@ -263,6 +267,7 @@ class QueueSettings:
         try:
             if looks_like_ref(url):
                 url = resolve(parse_ref(url, "url")).reveal().decode(errors="replace")
+            url = _sqs_url(url)
             _check_url(self, url)
         except (InvalidInput, SecretUnavailable) as error:
             raise ConfigError(f"queues.{self.name}: {error.message}", param="queues", hint=error.hint) from None
@@ -293,6 +298,8 @@ def _parse_queue(name: str, table: Any) -> QueueSettings:
     values = read_table(
         table, valid_options, noun=f"an option of {kind} queues", listing="the options are", similarity=0.75
     )
+    if kind == "sqs":
+        _expand_sqs_addresses(values)
     url = values.get("url", "")
     if "exchange" not in values:
         values.setdefault("queue", (kind == "sqs" and _queue_name_in_url(url)) or name)
@@ -303,6 +310,40 @@ def _parse_queue(name: str, table: Any) -> QueueSettings:
         _check_url(settings, url)
     _check_combination(settings)
     return settings
+
+
+def _expand_sqs_addresses(values: dict[str, Any]) -> None:
+    """Replace an ARN or URL in ``queue`` and ``dead`` with its name, and take the default location from it."""
+    if "url" in values:
+        values["url"] = _sqs_url(values["url"])
+    addresses = []
+    for key in ("queue", "dead"):
+        address = _sqs_url(values.get(key) or "")
+        if name := _queue_name_in_url(address):
+            if values[key].startswith("arn:"):  # it names no endpoint, so AWS_ENDPOINT_URL still applies
+                values.setdefault("region", values[key].split(":")[3])
+            else:
+                values.setdefault("url", address.rstrip("/").removesuffix(name))
+            values[key] = name
+            addresses.append(address)
+    values["sqs_addresses"] = tuple(addresses)
+
+
+def _sqs_url(address: str) -> str:
+    """Convert a queue's ARN to its URL. Other text is returned unchanged."""
+    if match := re.fullmatch(r"arn:(aws[a-z-]*):sqs:([a-z0-9-]+):([0-9]+):([\w.-]+)", address):
+        partition, region, account, name = match.groups()
+        return f"https://sqs.{region}.amazonaws.com{'.cn' if partition == 'aws-cn' else ''}/{account}/{name}"
+    return address
+
+
+def _check_sqs_location(settings: QueueSettings, url: str) -> None:
+    """Refuse addresses that disagree, because a queue of the same name elsewhere would be used instead."""
+    addresses = (url, *settings.sqs_addresses)
+    accounts = {account for address in addresses for account in address.split("/")[3:4] if account}
+    regions = {region for address in addresses for region in SQS_REGION.findall(address)}
+    if len(accounts) > 1 or len(regions | ({settings.region} - {None})) > 1:
+        raise InvalidInput("url, queue and dead must be in the same AWS account and region")
 
 
 def _check_combination(settings: QueueSettings) -> None:
@@ -339,6 +380,8 @@ def _queue_name_in_url(url: str) -> str:
 
 
 def _check_url(settings: QueueSettings, url: str) -> None:
+    if settings.sqs_addresses:
+        _check_sqs_location(settings, url)
     if not url and settings.kind == "sqs":
         return
     schemes = KINDS[settings.kind].schemes

@@ -14,7 +14,7 @@ from redrive.domain.units import SECOND
 Event = tuple[str, dict[str, Any]]
 """An event's location in the file, and its fields."""
 
-_HEAD_CHARS: Final = 1_000_000
+HEAD_CHARS: Final = 1_000_000
 """Number of characters searched to detect the format."""
 _START: Final = r'(?m)^(?P<prefix>[^\n"{,]{0,200}?)\[(?P<timestamp>\d{4}-\d\d-\d\d[ T][\d:.,+-]{8,24})'
 """A line up to its time. The prefix is a host name, or text added by Docker or journald."""
@@ -32,15 +32,16 @@ _LOG_VERBS: Final = {"retry": "retried", "raised": "failed"}
 
 def parse_events(text: str, notes: list[str]) -> Iterator[Event] | None:
     """Return the task events in ``text``, or None if it has neither format. Caveats are appended to ``notes``."""
-    if _DUMP.search(text, 0, _HEAD_CHARS):
+    if _DUMP.search(text, 0, HEAD_CHARS):
         return _parse_dump(text, notes)
-    if _LOG.search(text, 0, _HEAD_CHARS):
+    if _LOG.search(text, 0, HEAD_CHARS):
         notes.append("a Celery worker log has no task arguments; celery events --dump reveals more loops")
         return _parse_log(text)
     return None
 
 
-def _matching_lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[str, re.Match[str]]]:
+def matching_lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[str, re.Match[str]]]:
+    """Yield each match with its location in the file."""
     line_number, offset = 1, 0
     for match in pattern.finditer(text):
         line_number, offset = line_number + text.count("\n", offset, match.start()), match.start()
@@ -54,7 +55,7 @@ def _base_event(match: re.Match[str]) -> dict[str, Any]:
 
 def _parse_dump(text: str, notes: list[str]) -> Iterator[Event]:
     missing_id_count = 0
-    for location, match in _matching_lines(_DUMP, text):
+    for location, match in matching_lines(_DUMP, text):
         if not match["uuid"]:  # Celery prints the ID only if it saw the task arrive.
             missing_id_count += 1
             continue
@@ -74,7 +75,7 @@ def _parse_log(text: str) -> Iterator[Event]:
     check_count(sum(1 for _ in _LOG.finditer(text)))
     parents = _infer_parents(text)
     retries = Counter[str]()
-    for location, match in _matching_lines(_LOG, text):
+    for location, match in matching_lines(_LOG, text):
         event, task_id = _base_event(match), match["uuid"]
         if match["verb"] == "received":
             event["parent_id"] = parents.get(task_id)
@@ -94,7 +95,7 @@ def _infer_parents(text: str) -> dict[str, str]:
     pending: dict[str, dict[str, int]] = defaultdict(dict)
     links: dict[str, dict[str, str]] = defaultdict(dict)
     failures = Counter[str]()
-    for location, match in _matching_lines(_LOG, text):
+    for location, match in matching_lines(_LOG, text):
         name, task_id, verb = match.group("name", "uuid", "verb")
         if verb == "received":
             pending[name][task_id] = parse_time(match["timestamp"], location) or 0

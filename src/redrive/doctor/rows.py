@@ -1,4 +1,4 @@
-"""Reads CSV, JSON Lines, a JSON document or Celery's text output, detecting the separator and encoding."""
+"""Reads CSV, JSON Lines, a JSON document or a worker's text log, detecting the separator and encoding."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from redrive.doctor import celery_text, large_json
+from redrive.doctor import celery_text, large_json, text_logs
 from redrive.doctor.cells import is_time, parse_json
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
@@ -93,11 +93,11 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
 
     Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
     """
-    text = decode_file(data) if isinstance(data, bytes) else data
+    text = text_logs.unwrap(decode_file(data) if isinstance(data, bytes) else data, notes)
     first_char = _VISIBLE.search(text)
     if not first_char:
         raise _input_error("the file is empty", None)
-    if (events := celery_text.parse_events(text, notes)) is not None:
+    if (events := celery_text.parse_events(text, notes) or text_logs.parse_sidekiq(text)) is not None:
         return (LogRow(location, normalize_keys(event)) for location, event in events)
     if first_char[0] in "{[":
         return _read_json(text, notes)
@@ -277,7 +277,9 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
                 yield LogRow(location, item)
         offset = _skip_separators(text, end)
     if invalid_count > entry_count:
-        raise _input_error(first_error, "use JSON Lines, one JSON document, CSV, or a Celery worker log at level INFO")
+        raise _input_error(
+            first_error, "use JSON Lines, one JSON document, CSV, or a Celery or Sidekiq log at level INFO"
+        )
     if invalid_count:
         notes.append(f"skipped invalid JSON ({invalid_count:,}): {first_error}")
     if in_list and not text[-_LOG_HEAD:].rstrip().endswith("]"):

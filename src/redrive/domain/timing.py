@@ -87,7 +87,8 @@ class Cron:
             raise InvalidInput(
                 f"a cron expression must have 5 fields, not {len(fields)}",
                 param="cron",
-                hint='minute, hour, day of the month, month, day of the week: "30 2 * * MON-FRI" or @daily',
+                hint='minute, hour, day of the month, month, day of the week: "30 2 * * MON-FRI" or @daily; '
+                "a timezone must be a name such as America/New_York",
             )
         fields = ["*" if part == "?" and index in (2, 4) else part for index, part in enumerate(fields)]
         self.text = " ".join(fields)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, Final
@@ -10,6 +11,7 @@ from typing import Any, Final
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.options import Option, errors_at, one_of, optional, read_table, string
 from redrive.domain.payload import canonical_json
+from redrive.domain.quantities import duration_amounts
 from redrive.domain.schedule import CatchUp, Overlap, Schedule
 from redrive.domain.timing import Cron, Every
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_slug, duration_us
@@ -28,9 +30,16 @@ def _payload(raw: object, name: str) -> dict[str, Any]:
     return payload
 
 
+def _interval(raw: Any, name: str) -> int:
+    if isinstance(raw, str) and any(map(duration_amounts(raw, name).get, ("mo", "y"))):
+        hint = 'use cron, such as "@monthly" or "@yearly"'
+        raise InvalidInput(f"{name} cannot be in months or years, whose length varies", param=name, hint=hint)
+    return duration_us(raw, name)
+
+
 OPTIONS: Final = {
     "cron": Option(optional(string), "A [cron expression](../jobs/schedules.md#cron-syntax)."),
-    "every": Option(optional(duration_us), 'A fixed interval, such as ``"15m"``.'),
+    "every": Option(optional(_interval), 'A fixed interval, such as ``"15m"``.'),
     "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
     "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),
     "event_type": Option(optional(check_event_type), "Type of an event to publish instead of running a handler."),
@@ -105,7 +114,7 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         raise InvalidInput(
             "timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time"
         )
-    timing = Cron(cron, time_zone(timezone)) if every is None else Every(every)
+    timing = _read_cron(cron, timezone) if every is None else Every(every)
     if isinstance(timing, Cron):
         for warning in timing.warnings():
             _log.warning('schedule %s: %s; for a fixed interval use every, as in every="90m"', name, warning)
@@ -120,6 +129,18 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
             for key in ("payload", "tenant", "catch_up", "overlap", "event_type", "destination", "version")
         },
     )
+
+
+def _read_cron(text: str, timezone: str) -> Cron:
+    """Parse an expression that may have its own time zone, at the end or in a leading ``CRON_TZ=`` or ``TZ=``."""
+    fields, own_zone = text.split() or [""], timezone
+    if fields[0].startswith(("CRON_TZ=", "TZ=")):
+        own_zone = fields.pop(0).partition("=")[2]
+    elif re.fullmatch(r"UTC|GMT|[A-Za-z]+/[A-Za-z]\S*", fields[-1]):
+        own_zone = fields.pop()
+    if timezone not in ("UTC", own_zone):
+        raise InvalidInput("cron and timezone name different time zones", param="timezone", hint="remove one of them")
+    return Cron(" ".join(fields), time_zone(own_zone))
 
 
 def _choose_handler(name: str, values: Mapping[str, Any]) -> str:

@@ -558,7 +558,7 @@ class Destinations:
 
         Args:
             event_type: Event type, such as ``order.paid``.
-            schema: A Draft 2020-12 schema as a value or JSON text. None removes the schema.
+            schema: A schema (Draft 4 to 2020-12) as a value or JSON text. None removes the schema.
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
             current: The schema you last read (None if there was none), to detect a concurrent update.

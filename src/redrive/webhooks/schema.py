@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping
 from fractions import Fraction
 from typing import Any, NoReturn
 
-from jsonschema import Draft202012Validator
+from jsonschema import Draft4Validator, Draft6Validator, Draft7Validator, Draft201909Validator, Draft202012Validator
 from jsonschema.exceptions import SchemaError, ValidationError, best_match
 from jsonschema.validators import extend
 from referencing import Registry, Resource
 from referencing.exceptions import Unresolvable
-from referencing.jsonschema import DRAFT202012
+from referencing.jsonschema import specification_with
 
 from redrive.domain.payload import MAX_LOCATION, MAX_SCHEMA_BYTES, parse_json_bytes
 from redrive.errors import InvalidInput, PayloadInvalid
@@ -32,7 +32,16 @@ def _multiple_of(validator: Any, divisor: Any, value: Any, schema: Any) -> Itera
         yield ValidationError(f"{value!r} is not a multiple of {divisor}")
 
 
-_Validator = extend(Draft202012Validator, {"multipleOf": _multiple_of})  # type: ignore[no-untyped-call]
+_DRAFTS: Mapping[str, Any] = {
+    name: extend(validator, {"multipleOf": _multiple_of})  # type: ignore[no-untyped-call]
+    for name, validator in (
+        ("04", Draft4Validator),
+        ("06", Draft6Validator),
+        ("07", Draft7Validator),
+        ("2019-09", Draft201909Validator),
+        ("2020-12", Draft202012Validator),
+    )
+}
 
 
 class CompiledSchema:
@@ -42,16 +51,17 @@ class CompiledSchema:
 
     def __init__(self, given: Mapping[str, Any] | bool | str | bytes) -> None:
         schema = _load(given)
-        if isinstance(schema, Mapping) and str(schema.get("$schema", DIALECT)).rstrip("#") != DIALECT:
-            _refuse("the schema's $schema is not Draft 2020-12")
+        # With $schema left in place, a reference to the root would switch to jsonschema's own multipleOf.
+        draft = _draft_name(schema.pop("$schema", DIALECT) if isinstance(schema, dict) else DIALECT)
+        validator_class = _DRAFTS[draft]
         try:
-            Draft202012Validator.check_schema(schema)
+            validator_class.check_schema(schema)
         except SchemaError as error:
             error_path = "/".join(str(part) for part in list(error.absolute_path)[:12])
-            _refuse(f"the schema is not a Draft 2020-12 schema, at /{error_path[:100]}: {error.validator}")
+            _refuse(f"the schema is not a Draft {draft} schema, at /{error_path[:100]}: {error.validator}")
         except _UNCHECKABLE:
             _refuse("the schema cannot be checked")
-        resource: Resource[Any] = DRAFT202012.create_resource(schema)
+        resource: Resource[Any] = specification_with(validator_class.META_SCHEMA["$schema"]).create_resource(schema)
         registry: Registry[Any] = Registry()
         try:
             self._declared_properties = frozenset(_property_names(resource, registry))
@@ -62,9 +72,11 @@ class CompiledSchema:
             )
         except re.error:
             _refuse("a pattern of the schema is not a regular expression")
+        except (AttributeError, TypeError):  # older drafts do not check the keywords of newer ones
+            _refuse(f"the schema has a keyword whose value cannot be used in Draft {draft}")
         except RecursionError:
             _refuse("the schema is nested too deeply")
-        self._validator = _Validator(schema, registry=registry)
+        self._validator = validator_class(schema, registry=registry)
         # Validate a few sample values, to find faults that appear only when the schema is used.
         for probe in _PROBES:
             try:
@@ -82,7 +94,7 @@ class CompiledSchema:
             return "$: not JSON"
         try:
             error = best_match(self._validator.iter_errors(value))
-        except _UNCHECKABLE:
+        except (*_UNCHECKABLE, Unresolvable):
             return "$: cannot be checked against its schema"
         if error is None:
             return None
@@ -104,6 +116,13 @@ class CompiledSchema:
         if key not in self._declared_properties:
             return ".*"
         return f".{key}" if _SIMPLE_KEY.fullmatch(key) else f"[{json.dumps(key)}]"
+
+
+def _draft_name(dialect: object) -> str:
+    match = re.fullmatch(r"https?://json-schema\.org/draft[-/]([0-9-]+)/schema#*", str(dialect))
+    if match is None or match[1] not in _DRAFTS:
+        _refuse("the schema's $schema is not a supported draft", f"declare one of the drafts {', '.join(_DRAFTS)}")
+    return match[1]
 
 
 def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] | bool:
@@ -146,7 +165,9 @@ def _property_names(resource: Resource[Any], registry: Registry[Any]) -> Iterato
                 yield from contents.get(keyword, ())
             for required_names in contents.get("dependentRequired", {}).values():
                 yield from required_names
-        pending.extend((subresource, scope.in_subresource(subresource)) for subresource in current.subresources())
+        # In older drafts, booleans and the name lists of "dependencies" also appear as subresources.
+        children = (child for child in current.subresources() if isinstance(child.contents, Mapping))
+        pending.extend((child, scope.in_subresource(child)) for child in children)
 
 
 def _refuse(message: str, hint: str | None = None) -> NoReturn:

@@ -1,6 +1,8 @@
 """Optional JSON Schemas per event type and version. A payload that fails validation is never sent.
 
-Schemas use Draft 2020-12, in which ``format`` is only an annotation. References must resolve within the schema; nothing
+A schema follows the draft that its ``$schema`` declares, or else Draft 2020-12.
+
+``format`` is only an annotation. References must resolve within the schema; nothing
 is fetched.
 """
 
@@ -38,7 +40,7 @@ class Schemas:
     ) -> None:
         """Compile a schema, given as a value or JSON text, for an event type or version. Replaces any previous one.
 
-        Raises :class:`InvalidInput` if it is not a Draft 2020-12 schema, has an external or unresolvable reference or
+        Raises :class:`InvalidInput` if it is not valid in its draft, has an external or unresolvable reference or
         an invalid pattern, or recurses infinitely.
         """
         from redrive.webhooks.schema import CompiledSchema

@@ -226,7 +226,7 @@ class NewSchema:
     """A request to set an event type's schema."""
 
     event_type: str
-    schema: Annotated[Any, field_doc("JSON Schema (2020-12) of the payload.")]
+    schema: Annotated[Any, field_doc("JSON Schema of the payload.")]
     version: _SchemaVersion = None
     reason: WhyNot = None
 

@@ -28,7 +28,7 @@ from redrive.bridge.broker import (
 )
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader
-from redrive.bridge.settings import QueueSettings
+from redrive.bridge.settings import SQS_REGION, QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run
@@ -40,7 +40,6 @@ _MAX_WAIT_S: Final = 20
 _MAX_RECEIVES: Final = 5
 _DEAD_RETENTION_S: Final = 14 * 86_400
 _TRACE_HEADER: Final = "AWSTraceHeader"
-_REGION: Final = re.compile(r"(?:^|\.)sqs(?:-fips)?\.([a-z]{2,4}(?:-[a-z]+)+-\d+)\.")
 _INVALID_CODES: Final = re.compile("InvalidMessageContents|InvalidParameterValue|MissingParameter|BatchRequestTooLong")
 _AUTH_ERROR_CODES: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
 
@@ -270,7 +269,8 @@ class SqsAdapter:
 
     async def _url(self, queue: str) -> str:
         if queue not in self._urls:
-            account = self._address.path.strip("/").partition("/")[0]
+            address = next(map(urlsplit, self._settings.sqs_addresses), self._address)
+            account = address.path.strip("/").partition("/")[0]
             owner = {"QueueOwnerAWSAccountId": account} if account else {}
             self._urls[queue] = (await self._call("get_queue_url", QueueName=queue, **owner))["QueueUrl"]
         return self._urls[queue]
@@ -295,7 +295,7 @@ class SqsAdapter:
         settings, address = self._settings, self._address
         with self._client_lock:
             if polling not in self._clients:
-                region_match = _REGION.search(address.netloc)
+                region_match = SQS_REGION.search(address.netloc)
                 session = self._session or boto3.Session(
                     region_name=settings.region or (region_match and region_match[1])
                 )

@@ -47,6 +47,8 @@ Kept = Annotated[
     ),
 ]
 
+_MAX_CHECKPOINT_BYTES: Final = 16 << 20
+"""Enough for ten years of hourly checkpoints."""
 _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 """Matches the start of a checkpoint, but not a file name such as ``redrive-audit-1.txt``."""
 
@@ -163,8 +165,15 @@ def _read_checkpoints(source: str) -> str:
     """Read checkpoints from literal text, stdin or a file."""
     if _CHECKPOINT.match(source):
         return source
+    content = read_file(source, "checkpoint", _MAX_CHECKPOINT_BYTES)
+    if len(content) > _MAX_CHECKPOINT_BYTES:
+        raise InvalidInput(
+            f"the checkpoint file {source} is larger than {_MAX_CHECKPOINT_BYTES >> 20} MiB",
+            param="checkpoint",
+            hint="check that this is the right file, or pass only its latest lines",
+        )
     try:
-        return as_utf8(read_file(source, "checkpoint")).decode()
+        return as_utf8(content).decode()
     except UnicodeDecodeError:
         raise InvalidInput(f"the checkpoint file {source} is not text", param="checkpoint") from None
 

@@ -32,7 +32,7 @@ SchemaVersion = Annotated[
 def set_(
     session: CliSession,
     event_type: EventType,
-    schema: Annotated[str, typer.Argument(help="JSON Schema (2020-12), @FILE, or - for stdin", metavar="SCHEMA")],
+    schema: Annotated[str, typer.Argument(help="JSON Schema, @FILE, or - for stdin", metavar="SCHEMA")],
     reason: WhyNot = None,
     version: SchemaVersion = None,
 ) -> int | None:
