@@ -248,3 +248,15 @@ def test_use_by_a_released_version_is_backfilled_and_excludes_its_predecessor(ur
             assert features.WORKER_REFUSED in worker.stderr
             assert released(release, *enqueue, "--key", release).returncode == 0
         assert released("0.6.0", "worker", "--burst").returncode == 0
+
+
+@pytest.mark.slow
+def test_schema_of_another_draft_is_refused_until_older_workers_stop(app: Redrive) -> None:
+    schema = {"$schema": "http://json-schema.org/draft-07/schema#"}
+    register(app, "0.8.0")
+    with pytest.raises(Conflict, match="drafts"):
+        app.destinations.set_schema("order.paid", schema)
+    assert (recorded(app), app.destinations.schemas()) == (set(), {})
+    app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
+    app.destinations.set_schema("order.paid", schema)
+    assert recorded(app) == {"schema_drafts"}

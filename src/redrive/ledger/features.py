@@ -62,6 +62,8 @@ UNDECLARED_HOLDS: Final = Feature(
 """Recorded by :func:`record`, because the holds are in the swept database. Earlier releases delete the held rows."""
 DECLARED_SERVICES: Final = Feature("declared_services", "0.9.0.dev0", "declared services", False, table="")
 """Earlier workers cannot read a service's settings, and defer its jobs without using an attempt."""
+SCHEMA_DRAFTS: Final = Feature("schema_drafts", "0.9.0.dev0", "schemas of other JSON Schema drafts", True, table="")
+"""Earlier workers fail every webhook while such a schema is stored."""
 
 FEATURES: Final = (
     Feature(
@@ -118,6 +120,7 @@ FEATURES: Final = (
         "destination", """new.settings LIKE '%"channels":[%'""", "settings",
     ),
     DECLARED_SERVICES,
+    SCHEMA_DRAFTS,
 )  # fmt: skip
 
 

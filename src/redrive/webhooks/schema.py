@@ -47,12 +47,14 @@ _DRAFTS: Mapping[str, Any] = {
 class CompiledSchema:
     """A compiled JSON Schema. See :meth:`Schemas.check` for the format of its errors."""
 
-    __slots__ = ("_declared_properties", "_validator")
+    __slots__ = ("_declared_properties", "_validator", "has_default_dialect")
 
     def __init__(self, given: Mapping[str, Any] | bool | str | bytes) -> None:
         schema = _load(given)
         # With $schema left in place, a reference to the root would switch to jsonschema's own multipleOf.
-        draft = _draft_name(schema.pop("$schema", DIALECT) if isinstance(schema, dict) else DIALECT)
+        dialect = str(schema.pop("$schema", DIALECT) if isinstance(schema, dict) else DIALECT).rstrip("#")
+        self.has_default_dialect = dialect == DIALECT
+        draft = _draft_name(dialect)
         validator_class = _DRAFTS[draft]
         try:
             validator_class.check_schema(schema)
@@ -118,8 +120,8 @@ class CompiledSchema:
         return f".{key}" if _SIMPLE_KEY.fullmatch(key) else f"[{json.dumps(key)}]"
 
 
-def _draft_name(dialect: object) -> str:
-    match = re.fullmatch(r"https?://json-schema\.org/draft[-/]([0-9-]+)/schema#*", str(dialect))
+def _draft_name(dialect: str) -> str:
+    match = re.fullmatch(r"https?://json-schema\.org/draft[-/]([0-9-]+)/schema", dialect)
     if match is None or match[1] not in _DRAFTS:
         _refuse("the schema's $schema is not a supported draft", f"declare one of the drafts {', '.join(_DRAFTS)}")
     return match[1]

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from redrive.domain.ports import LIVE_US
+from redrive.errors import Conflict
 from redrive.ledger.checks import CheckResult, ok, warning
-from redrive.ledger.features import OLDEST_TRACKED_RELEASE
+from redrive.ledger.features import FIRST_USE_HINT, FIRST_USE_REFUSED, OLDEST_TRACKED_RELEASE, Feature, record
 from redrive.ledger.migrate import RunningWorker, is_older
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -39,5 +40,17 @@ def read_limit(tx: Tx, now: int) -> RollbackLimit:
     if not features:
         return RollbackLimit(OLDEST_TRACKED_RELEASE, {}, 0)
     release = next(iter(features.values()))
+    return RollbackLimit(release, features, _count_older_workers(tx, now, release))
+
+
+def start_using(tx: Tx, now: int, feature: Feature) -> None:
+    """Record a feature that has no trigger, or raise :class:`Conflict` while a live worker would mishandle it."""
+    record(tx, feature)
+    if _count_older_workers(tx, now, feature.release):
+        message = f"{FIRST_USE_REFUSED} {feature.description} while workers older than {feature.release} are running"
+        raise Conflict(message, hint=FIRST_USE_HINT)
+
+
+def _count_older_workers(tx: Tx, now: int, release: str) -> int:
     workers = map(RunningWorker._make, tx.rows(sql("migration_workers"), (now - LIVE_US,)))
-    return RollbackLimit(release, features, sum(is_older(worker.version, release) for worker in workers))
+    return sum(is_older(worker.version, release) for worker in workers)
