@@ -153,7 +153,7 @@ def test_oversized_payloads_are_rejected(folder: Path) -> None:
         ["--delay", "soon"],
         ["--delay", "1s", "--at", "2030-01-01T00:00:00Z"],
         ["--at", "2030-01-01T00:00:00"],
-        ["--at", "tomorrow"],
+        ["--at", "01/02/2030"],
         ["--at", "9999-01-01T00:00:00Z"],
         ["--priority", "9"],
         ["--tenant", "a\x00b"],

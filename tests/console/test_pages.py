@@ -1294,7 +1294,7 @@ def test_list_filters_pagination_and_empty_results(testbed: ConsoleRig, monkeypa
     assert "No deliveries match" in visible(ops.get(link(rare, "Search older")).text)
     for path in (
         "/deliveries?after=x",
-        "/deliveries?since=yesterday",
+        "/deliveries?since=recently",
         "/redrives?after=x",
         "/?since=x",
         "/audit?after=x",

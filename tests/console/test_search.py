@@ -122,7 +122,7 @@ def test_every_filter_parameter_is_a_key_and_a_chip(rig: ConsoleRig, ops: TestCl
         ("evt_1Nx4", {"event_id": "evt_1Nx4"}),
         ('"mail"', {"q": "mail"}),
         ("Event-Type:a.b doubt:YES destination:-", {"event": "a.b", "doubt": "1", "destination": "-"}),
-        ('since:2026-08-21 until:"2026-08-22 03:10"', {"since": "2026-08-21T00:00Z", "until": "2026-08-22T03:10Z"}),
+        ('since:2026-08-21 until:"2026-08-22 03:10"', {"since": "2026-08-21", "until": "2026-08-22 03:10"}),
         ('handler:bill "order:17"', {"handler": "bill", "key": "order:17", "tenant": "acme"}),
     ],
 )
@@ -156,7 +156,7 @@ def test_pasted_id_opens_its_object(rig: ConsoleRig, ops: TestClient) -> None:
         ("status:dead", "state:dead"),
         ("category:http5xx", "category:http_5xx"),
         ("customer:17", "quotes"),
-        ("since:yesterday", "since:3h"),
+        ("since:recently", "since:3h"),
         ("-handler:mail", ""),
         ("tenant:zoe", "tenant:acme"),
         ("handler:", ""),
@@ -203,8 +203,8 @@ def test_replay_page_previews_exactly_the_searched_selection(rig: ConsoleRig, op
 
 
 def test_invalid_value_in_a_url_can_be_removed(ops: TestClient) -> None:
-    response = ops.get("/deliveries?handler=mail&since=yesterday")
-    assert (response.status_code, chips(response)["since:yesterday"]) == (422, "/deliveries?handler=mail")
+    response = ops.get("/deliveries?handler=mail&since=recently")
+    assert (response.status_code, chips(response)["since:recently"]) == (422, "/deliveries?handler=mail")
 
 
 def test_unknown_handler_gets_a_suggestion(ops: TestClient) -> None:

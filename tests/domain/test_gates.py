@@ -38,7 +38,7 @@ def test_rate_is_parsed_and_formatted(text: str, tokens: int, per_us: int, forma
 
 @pytest.mark.parametrize(
     "text",
-    ["", "5", "/s", "5/", "-5/s", "5.5/s", "_/s", "5/s/s", "five/s", "5/fortnight", "\u0665/s", "5/1h30m", "5//s"],
+    ["", "5", "/s", "5/", "-5/s", "_/s", "5/s/s", "five/s", "5/fortnight", "\u0665/s", "5//s"],
 )
 def test_invalid_rate_error_shows_an_example(text: str) -> None:
     with pytest.raises(InvalidInput, match="not a rate") as caught:

@@ -69,7 +69,7 @@ def test_invalid_ids_times_and_pages_are_refused(saas):
             with pytest.raises(NotFound):
                 call(unknown)
     for call in (
-        *(partial(acme.recover, since=since) for since in (None, "", "yesterday", saas.clock.now.replace(tzinfo=None))),
+        *(partial(acme.recover, since=since) for since in (None, "", "recently", saas.clock.now.replace(tzinfo=None))),
         partial(acme.recover, since="1h", until="2h"),
         *(partial(acme.rotate_secret, overlap=overlap) for overlap in (-1, 24, "24", "31d", None)),
         *(partial(acme.deliveries, **option) for option in ({"limit": 0}, {"status": "dead"}, {"after": "2"})),

@@ -50,7 +50,7 @@ def test_audit_list_describes_each_change() -> None:
     assert second[0]["after"] == {"policy": {"max_attempts": 99}}
     assert len(ok("audit", "list", "--limit", "1", "--all", "--since", "1h", "-o", "jsonl").lines) == 3
     assert "no entry matches" in ok("audit", "list", "--actor", "bob").err
-    assert run("audit", "list", "--since", "yesterday").code == 2
+    assert run("audit", "list", "--since", "recently").code == 2
 
 
 @pytest.mark.promise("audit-searched")

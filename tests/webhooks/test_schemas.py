@@ -133,7 +133,7 @@ def test_multiple_of_a_cent_is_validated_without_float_rounding_errors(schemas: 
         {"pattern": "("},
         {"patternProperties": {"(": {}}},
         {"properties": {"a": {"pattern": "["}}},
-        {"$schema": "http://json-schema.org/draft-07/schema#"},
+        {"$schema": "http://json-schema.org/draft-03/schema#"},
         {"$schema": "https://example.com/mine"},
         {"$schema": 7},
         {"$ref": "#/$defs/missing"},

@@ -16,7 +16,7 @@ from warnings import warn
 
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.quantities import parse_rate
-from redrive.domain.units import MINUTE, UnitWarning, looks_like_seconds
+from redrive.domain.units import MINUTE, Microseconds, UnitWarning, looks_like_seconds
 from redrive.errors import InvalidInput
 
 FOREVER: Final = 2**63 - 1
@@ -145,7 +145,8 @@ class Rate:
     @classmethod
     def parse(cls, text: str) -> Rate:
         """Parse text such as ``5/s``, ``0.5/s``, ``1000 per day`` or ``30/10s``. Raises :class:`InvalidInput`."""
-        return cls(*parse_rate(text))
+        tokens, per_us = parse_rate(text)
+        return cls(tokens, Microseconds(per_us))
 
 
 _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s": 1_000_000, "ms": 1000, "us": 1}

@@ -133,7 +133,8 @@ def is_age(text: str) -> bool:
     """Return whether :func:`read_past` reads the text as a plain duration."""
     text = single_spaced(text).lower()
     if is_bare_number(text):
-        return not (COMPACT_DATE.fullmatch(text) or _match(r"[12]\d{9}", text))
+        is_mistyped_date = _match(r"20[1-3]\d{3}(?!00)\d\d$", text)
+        return not (COMPACT_DATE.fullmatch(text) or is_mistyped_date or _match(r"[12]\d{9}", text))
     if _match(r"\d+ days?,? [\d:.]+$", text):
         return True
     is_relative = text.startswith(("-", "now", *_DAY_WORDS)) or text.endswith((" ago", " from now"))

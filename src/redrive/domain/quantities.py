@@ -88,7 +88,7 @@ def parse_duration(text: str, param: str) -> int:
 def duration_amounts(text: str, param: str) -> dict[str, int]:
     """Split a duration into the amount of each of its units, such as ``y``, ``mo`` and ``min``."""
     text = single_spaced(text)
-    if COMPACT_DATE.fullmatch(text):
+    if COMPACT_DATE.fullmatch(text.replace("_", "")):
         raise ambiguous(param, "the number looks like a date", "write a duration with its unit, such as 90s or 7d")
     if is_bare_number(text):
         return {"s": _amount(text)}
