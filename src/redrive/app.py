@@ -128,6 +128,8 @@ class Redrive(
         task_defaults: Options for every handler and task that does not set them, such as ``{"timeout": "5m"}``.
         alerts: Where workers report incidents: a handler's name, a webhook or Slack URL, or a reference to a URL such
             as ``env:ALERTS_URL``.
+        proxy: HTTP CONNECT proxy for webhooks and alerts: a URL, which may have credentials, or ``env:NAME``.
+        proxy_by_name: Send proxies the host's name instead of its checked address. They must block private addresses.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -162,6 +164,8 @@ class Redrive(
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
         alerts: str | None = None,
+        proxy: str | None = None,
+        proxy_by_name: bool = False,
     ) -> None:
         super().__init__(
             ledger,
@@ -195,7 +199,11 @@ class Redrive(
         if queues:
             self.add_queues(queues)
         self.configure_webhooks(
-            secret_keys=secret_keys, signature_formats=signature_formats, endpoint_template=endpoint_template
+            secret_keys=secret_keys,
+            signature_formats=signature_formats,
+            endpoint_template=endpoint_template,
+            proxy=proxy,
+            proxy_by_name=proxy_by_name,
         )
 
     @property

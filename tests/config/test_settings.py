@@ -22,6 +22,7 @@ from redrive.domain.units import DAY
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.sender import Proxy
 from redrive.worker.settings import WorkerSettings
 
 # One value for each layer, as text and as the setting it becomes. All differ from each other and the default.
@@ -57,6 +58,8 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "portal": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "portal_url": [(f"/{c}/", f"/{c}") for c in "abcde"],
     "alerts": [(c, c) for c in ("page", "b", "c", "d", "e")],
+    "proxy": [(f"http://{c}:3128", Proxy(c, 3128)) for c in "abcde"],
+    "proxy_by_name": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
@@ -283,7 +286,7 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
         ("processes", "0", "1 to 256"),
         ("processes", "1000", "1 to 256"),
         ("max_payload", "0", "1 byte to 256 MiB"),
-        ("max_payload", "1GiB", "must be a size"),
+        ("max_payload", "1GiB", "256 MiB"),
         ("max_payload", "lots", "must be a size"),
         ("allowed_private", "10.0.0.1/8", "not a CIDR"),
         ("allowed_private", "nonsense", "not a CIDR"),

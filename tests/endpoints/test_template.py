@@ -118,7 +118,7 @@ def test_toml_python_and_stored_forms_are_equal():
     [
         *[("max_endpoint", 5), ("max_endpoints", "5"), ("resend_limit", 60), ("recover_pace", "fast"), ("notify", 5)],
         *[("policy", {"attempts": 3}), ("policy", {"max_attempts": "3"}), ("policy", {"on_unknown": "confirm"})],
-        *[("timeouts", 30), ("timeouts", {"total": 0}), ("proxy", "proxy.example"), ("proxy", "http://proxy:3128")],
+        *[("timeouts", 30), ("timeouts", {"total": 0}), ("proxy", "proxy.example"), ("proxy", "http://a:b@proxy")],
         *[("overrides", {"404": "ignore"}), ("overrides", "404"), ("disable_after", 0), ("disable_after", False)],
         *[("event_types", "order.paid"), ("event_types", {"order": {"paid": "Paid"}}), ("event_types", ["order.*"])],
         *[("event_types", {"order.paid": {"example": {1, 2}}}), ("ca_file", "ca.pem"), ("signatures", [])],

@@ -24,6 +24,7 @@ from redrive.ledger.lifecycle.alert_leases import LEASE_HOLDER
 from redrive.process.threads import to_daemon_thread
 from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import HttpEndpoint, Request, Sender, Timeouts
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
@@ -129,9 +130,14 @@ class _FixedLease(LeaseGuard):
 
 async def _post(webhook: AlertWebhook, lease: Lease) -> NoticeResponse:
     """Post a notice. Every failure is retried, because the operator may still correct the URL or the receiver."""
+    try:
+        proxy = None if webhook.proxy is None else webhook.proxy.choose()
+    except SecretUnavailable as exc:
+        _log.error("%s", exc)
+        return NoticeResponse(Outcome(OutcomeKind.RETRYABLE, Category.PROXY))
     url, sender = webhook.url, Sender()
     # The URL is the operator's own configuration, so SSRF protection does not apply.
-    endpoint = HttpEndpoint(url.scheme, url.host, url.port, lambda address: None, local_names=True)
+    endpoint = HttpEndpoint(url.scheme, url.host, url.port, lambda address: None, proxy=proxy, local_names=True)
     headers = [(b"Content-Type", b"application/json"), (b"webhook-id", to_text("dlv", lease.delivery_id).encode())]
     body = json.dumps(slack_message(json.loads(lease.payload))).encode() if webhook.is_slack else lease.payload
     try:

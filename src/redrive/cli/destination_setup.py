@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 from redrive.cli.session import CliSession
-from redrive.errors import ForbiddenAddress, InvalidInput
+from redrive.errors import ForbiddenAddress, InvalidInput, RedriveError
 from redrive.process.dry_run import describe_change
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
@@ -59,6 +59,15 @@ def load_signing(session: CliSession, settings: DestinationSettings) -> None:
     has_stored_secrets = any(is_stored_ref(secret.ref) for secret in settings.secrets)
     if has_stored_secrets or not {STANDARD, *PRESETS}.issuperset(settings.signatures):
         session.import_app()
+
+
+def load_proxy(session: CliSession) -> None:
+    """Import the application before a test request, because it may set the proxy."""
+    if session.settings.proxy is None:
+        try:
+            session.import_app()
+        except RedriveError as exc:
+            session.out.warn(f"a proxy that the application sets is not used: {exc.message}")
 
 
 def warn_of_token(session: CliSession, url: str) -> None:

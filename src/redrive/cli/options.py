@@ -130,7 +130,12 @@ OPTIONS: Final[Mapping[str, Any]] = {
     "client_key_file": _text_option(
         "--client-key-file", _CONNECTION_PANEL, "Absolute path of the client certificate's private key", "PATH"
     ),
-    "proxy": _text_option("--proxy", _CONNECTION_PANEL, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
+    "proxy": _text_option(
+        "--proxy",
+        _CONNECTION_PANEL,
+        "HTTP CONNECT proxy: HOST:PORT, a URL, or env:NAME for a URL with a password",
+        "URL",
+    ),
     "proxy_authorization": _text_option(
         "--proxy-authorization",
         _CONNECTION_PANEL,

@@ -172,6 +172,8 @@ class CliSession:
             secret_keys=settings.secret_keys,
             signature_formats=settings.signature_formats,
             endpoint_template=settings.endpoint_template,
+            proxy=settings.proxy,
+            proxy_by_name=settings.proxy_by_name if settings.is_set("proxy_by_name") else None,
         )
         if settings.default_retention is not None:
             since = settings.default_retention_since

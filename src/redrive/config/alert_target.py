@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from redrive.domain.spelling import did_you_mean
@@ -14,6 +14,9 @@ from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.checks import CheckResult, check_from_error, ok
 from redrive.webhooks.secrets import SecretRef, SecretUnavailable, parse_ref, read_value
 from redrive.webhooks.url import ParsedUrl, parse_url
+
+if TYPE_CHECKING:
+    from redrive.webhooks.proxy_setting import ProxyConfig
 
 _SLACK_PREFIX: Final = "slack+"
 _SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
@@ -26,6 +29,7 @@ class AlertWebhook:
 
     url: ParsedUrl = field(repr=False)
     is_slack: bool
+    proxy: ProxyConfig | None = None
 
     def __str__(self) -> str:
         return "Slack URL (hidden)" if self.is_slack else "webhook URL (hidden)"

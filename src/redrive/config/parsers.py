@@ -237,6 +237,12 @@ def _parse_proxies(raw: Any, name: str) -> tuple[str, ...]:
         raise InvalidSetting("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
 
 
+def _parse_egress_proxy(raw: Any, name: str) -> object:
+    from redrive.webhooks.proxy_setting import parse_proxy  # slow to load
+
+    return parse_proxy(raw)
+
+
 def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None) -> ValueType:
     """Return the type of a table that ``parse`` reads. ``summary`` is the attribute to display for each named entry."""
 
@@ -262,6 +268,7 @@ ALERT_TARGET: Final = ValueType(
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)
 DURATION: Final = ValueType(_parse_seconds, "TIME", unit="s")
+EGRESS_PROXY: Final = ValueType(_parse_egress_proxy, "URL", display=lambda proxy: proxy and str(proxy))
 HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
 IMPORT_PATH: Final = ValueType(_parse_import_path, "MODULE:ATTR")
 LABEL: Final = ValueType(check_label, "NAME")

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from redrive.config.alert_target import AlertTarget
     from redrive.domain.schedule import Schedule
     from redrive.webhooks.endpoint_template import EndpointTemplate
+    from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import SignatureFormat
 
@@ -376,6 +377,17 @@ class Settings:
     )
     services: Mapping[str, ServiceDeclaration] | None = setting(
         None, types.table(_parse_services, "summary"), "Your own services, which run jobs as HTTP requests."
+    )
+    proxy: ProxySetting | None = setting(
+        None,
+        types.EGRESS_PROXY,
+        "HTTP CONNECT proxy for webhooks and alerts: a URL, which may have credentials, or ``env:NAME`` with the URL.",
+        secret=True,
+    )
+    proxy_by_name: bool = setting(
+        False,
+        types.BOOLEAN,
+        "Send proxies the host's name instead of its checked address. They must then block private addresses.",
     )
 
     def origin(self, name: str) -> str:

@@ -7,7 +7,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -156,7 +156,9 @@ def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
 def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | AlertWebhook:
     """Return the URL that receives notices, or the handler with the application's middleware."""
     target, middleware = resolve_alert_target(setting, app.job_handlers), app.hooks.registered.job
-    return with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
+    if isinstance(target, str):
+        return with_middleware(app.job_handlers[target], middleware)
+    return replace(target, proxy=app.signing.proxy)
 
 
 def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:

@@ -18,7 +18,9 @@ def select_handlers(app: Application) -> list[str]:
     Raises:
         ConfigError: A name or pattern matches no handler, every handler is excluded, or the target of ``alerts`` is
             missing.
+        SecretUnavailable: ``proxy`` refers to a missing or malformed URL.
     """
+    app.signing.proxy.choose()
     if app.alerts is not None and not app.is_sandboxed:
         resolve_alert_target(app.alerts, app.job_handlers)
     if schedules_retention(app):

@@ -6,11 +6,13 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from redrive.domain.options import boolean
 from redrive.errors import ConfigError
 from redrive.runtime.registry import HandlerRegistry
 
 if TYPE_CHECKING:
     from redrive.webhooks.endpoint_template import EndpointTemplate
+    from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.secret_keys import SecretKeys
     from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import Scheme, SignFunction
@@ -25,6 +27,8 @@ class WebhookRegistry(HandlerRegistry):
     """A registry that also holds signing settings. The webhook code is imported only if they are used."""
 
     _secret_keys: SecretKeys | None = None
+    _proxy: ProxySetting | None = None
+    _proxy_by_name = False
     _schemes: Mapping[str, Scheme] = {}
     _unlisted_event_types: frozenset[str] = frozenset()
     endpoint_template: EndpointTemplate | None = None
@@ -38,8 +42,16 @@ class WebhookRegistry(HandlerRegistry):
         secret_keys: str | Sequence[str] | None = None,
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
+        proxy: str | ProxySetting | None = None,
+        proxy_by_name: bool | None = None,
     ) -> None:
-        """Replace the keys and the template, and add signature formats. None leaves a setting unchanged."""
+        """Replace the keys, template and proxy, and add signature formats. None leaves a setting unchanged."""
+        if proxy is not None:
+            from redrive.webhooks.proxy_setting import parse_proxy
+
+            self._proxy = parse_proxy(proxy)
+        if proxy_by_name is not None:
+            self._proxy_by_name = boolean(proxy_by_name, "proxy_by_name")
         if secret_keys is not None:
             from redrive.webhooks.secret_keys import SecretKeys
 
@@ -96,9 +108,11 @@ class WebhookRegistry(HandlerRegistry):
 
     @property
     def signing(self) -> SigningConfig:
-        """The secret keys, and the signature formats and functions by name."""
+        """The secret keys, the signature formats and functions by name, and the proxy, which a sandbox does not use."""
+        from redrive.webhooks.proxy_setting import ProxyConfig
         from redrive.webhooks.secret_keys import SecretKeys
         from redrive.webhooks.signature_formats import PRESETS
         from redrive.webhooks.signing_config import SigningConfig
 
-        return SigningConfig(self._secret_keys or SecretKeys(), {**PRESETS, **self._schemes})
+        proxy = ProxyConfig(None if self.is_sandboxed else self._proxy, self._proxy_by_name)
+        return SigningConfig(self._secret_keys or SecretKeys(), {**PRESETS, **self._schemes}, proxy)

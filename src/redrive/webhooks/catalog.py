@@ -238,6 +238,7 @@ class DestinationCache:
                 self._secrets,
                 stored=entry.record.stored_secrets(self.signing.keys) if entry.record.ciphertexts else None,
                 excluded=excluded,
+                proxy=self.signing.proxy,
             )
         return entry.compiled
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from functools import lru_cache
 from math import inf
 from typing import Final
@@ -17,8 +18,9 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import resolve_headers
 from redrive.webhooks.model import Destination
 from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.proxy_setting import ProxyConfig
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
-from redrive.webhooks.sender.request import ExcludedHosts, Guard, HttpEndpoint, PreparedRequest, RequestTemplate
+from redrive.webhooks.sender.request import ExcludedHosts, Guard, HttpEndpoint, PreparedRequest, Proxy, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import STANDARD
 from redrive.webhooks.signing import Signer
@@ -62,6 +64,7 @@ class CompiledDestination:
         *,
         stored: StoredSecrets | None = None,
         excluded: ExcludedHosts | None = None,
+        proxy: ProxyConfig | None = None,
     ) -> None:
         settings = destination.settings
         self.destination = destination
@@ -75,6 +78,7 @@ class CompiledDestination:
         self.uses_other_schemes = settings.signatures != (STANDARD,)
         self._stored = stored
         self._excluded = excluded
+        self._proxy_config = proxy or ProxyConfig()
         self._secrets = secrets
         self._clock = clock
         target = parse_url(settings.url)
@@ -92,9 +96,9 @@ class CompiledDestination:
         self._signer: tuple[list[Secret], Signer] | None = None
         """The cached signer, with the secrets from which it was built."""
         self._cached_template: (
-            tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
+            tuple[tuple[Proxy | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
         ) = None
-        """The cached request template, keyed by (proxy authorization, headers, is signed, is traced)."""
+        """The cached request template, keyed by (proxy, headers, is signed, is traced)."""
         self._prepared: tuple[RequestTemplate, Signer | None] | None = None
         """The last result of :meth:`ready`, reused until ``_prepared_until``, when the secrets are read again."""
         self._prepared_until = 0.0
@@ -152,14 +156,23 @@ class CompiledDestination:
         self._secrets_can_change = True
         return self._secrets.resolve(ref)
 
+    def _current_proxy(self) -> Proxy | None:
+        settings = self.settings
+        proxy = self._proxy_config.choose(settings.proxy, self._resolve)
+        if proxy is None:
+            return None
+        if settings.proxy is None:  # an egress proxy usually cannot reach the application's own services
+            return replace(proxy, public_only=self.destination.is_internal)
+        if settings.proxy_authorization is None:
+            return proxy
+        return replace(proxy, authorization=self._resolve(parse_ref(settings.proxy_authorization)).reveal())
+
     def _build_template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings
-        authorization = None
-        if settings.proxy_authorization is not None:
-            authorization = self._resolve(parse_ref(settings.proxy_authorization)).reveal()
+        proxy = self._current_proxy()
         headers = tuple(resolve_headers(settings.headers, self._resolve))
         self.traced = tracing.active is not None and not any(name.lower() == b"traceparent" for name, _ in headers)
-        cache_key = (authorization, headers, signed, self.traced)
+        cache_key = (proxy, headers, signed, self.traced)
         if self._cached_template is None or self._cached_template[0] != cache_key:
             target = self._target
             endpoint = HttpEndpoint(
@@ -168,12 +181,12 @@ class CompiledDestination:
                 target.port,
                 _address_check(self._address_policy),
                 settings.tls(),
-                settings.proxy_address(authorization),
+                proxy,
                 local_names=bool(self._address_policy.allowed_private),
                 excluded=self._excluded,
             )
-            # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
-            if self._cached_template is not None and self._cached_template[0][0] == authorization:
+            # Reuse the endpoint and its connections. Only the proxy can change its identity.
+            if self._cached_template is not None and self._cached_template[0][0] == proxy:
                 endpoint = self._cached_template[1].endpoint
             template = RequestTemplate(
                 endpoint,

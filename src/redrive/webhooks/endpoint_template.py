@@ -28,6 +28,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.webhooks.headers import MAX_HEADERS, Headers, check_headers, is_sensitive
+from redrive.webhooks.proxy_setting import storable_proxy
 from redrive.webhooks.secrets import looks_like_ref
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import MAX_EXCERPT_CHARS, DestinationSettings
@@ -76,12 +77,8 @@ def _read_timeouts(raw: Any, name: str) -> Timeouts:
 
 
 def _read_proxy(raw: Any, name: str) -> str:
-    try:
-        DestinationSettings(_ANY_URL, proxy=string(raw, name))
-    except InvalidInput:
-        hint = "for example proxy.internal:3128; put a password in proxy_authorization"
-        raise InvalidInput(f"{name} must be host:port, without http://", param=name, hint=hint) from None
-    return str(raw)
+    with errors_at(param=name):
+        return storable_proxy(string(raw, name))
 
 
 def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
@@ -187,7 +184,9 @@ class EndpointTemplate:
         "Headers of every request, such as ``User-Agent``. An endpoint's own header takes precedence.",
         default_text="none",
     )
-    proxy: str | None = option(None, optional(_read_proxy), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
+    proxy: str | None = option(
+        None, optional(_read_proxy), "HTTP CONNECT proxy for all endpoints: ``host:port``, a URL or ``env:NAME``."
+    )
     proxy_authorization: str | None = option(
         None, optional(string), "Secret reference for the Proxy-Authorization header."
     )

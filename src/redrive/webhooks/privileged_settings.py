@@ -11,6 +11,7 @@ from typing import Final
 
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.errors import Forbidden
+from redrive.webhooks.proxy_setting import is_proxy_reference
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import PRESETS, STANDARD
 
@@ -36,7 +37,8 @@ def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettin
         if getattr(new, name) != getattr(old, name):
             raise Forbidden(f"only an admin of all tenants may set {name}", param=name)
     may_send_token = not {STANDARD, *PRESETS}.issuperset(old.signatures)  # a function can add any header
-    if new.url != old.url and (may_send_token or any(getattr(old, name) for name in _CREDENTIAL_SETTINGS)):
+    has_credentials = is_proxy_reference(old.proxy) or any(getattr(old, name) for name in _CREDENTIAL_SETTINGS)
+    if new.url != old.url and (may_send_token or has_credentials):
         raise Forbidden(
             "only an admin of all tenants may change the URL of a destination with custom headers or credentials",
             param="url",

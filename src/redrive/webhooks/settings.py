@@ -24,6 +24,7 @@ from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
+from redrive.webhooks.proxy_setting import ProxyConfig, storable_proxy
 from redrive.webhooks.secrets import parse_ref
 from redrive.webhooks.sender.request import Proxy, Timeouts, Tls
 from redrive.webhooks.signature_formats import STANDARD, read_signatures
@@ -88,7 +89,8 @@ class DestinationSettings:
         ca_file: Absolute path of a CA bundle to use instead of the system's.
         client_cert_file: Absolute path of the client certificate for mutual TLS.
         client_key_file: Absolute path of the client certificate's private key.
-        proxy: HTTP CONNECT proxy, as ``host:port``.
+        proxy: HTTP CONNECT proxy to use instead of the application's: ``host:port``, a URL, or a secret reference to
+            a URL with credentials.
         proxy_authorization: Secret reference for the Proxy-Authorization header.
         excerpt: Characters of an unsuccessful response's body to store after redaction, from 0 to 1,000.
         max_response_body: Maximum bytes of a response body to read, up to 16 MiB.
@@ -165,7 +167,8 @@ class DestinationSettings:
             raise InvalidInput("client_key_file needs client_cert_file", param="client_key_file")
         if self.proxy_authorization is not None:
             parse_ref(self.proxy_authorization, "proxy_authorization")
-        self.proxy_address()
+        if self.proxy is not None:
+            object.__setattr__(self, "proxy", storable_proxy(self.proxy))
         if not 0 <= self.excerpt <= MAX_EXCERPT_CHARS:
             raise InvalidInput(f"excerpt must be 0 to {MAX_EXCERPT_CHARS} characters", param="excerpt")
         if not 0 <= self.max_response_body <= 16 * 1024 * 1024:
@@ -209,12 +212,8 @@ class DestinationSettings:
 
     def proxy_address(self, authorization: bytes | None = None) -> Proxy | None:
         """Return the parsed ``proxy`` setting, or None if it is not set."""
-        if self.proxy is None:
-            return None
-        host, _, port = self.proxy.rpartition(":")
-        if not host or not port.isascii() or not port.isdecimal():
-            raise InvalidInput("proxy must be host:port", param="proxy")
-        return Proxy(host.strip("[]"), int(port), authorization)
+        proxy = ProxyConfig().choose(self.proxy)
+        return proxy and replace(proxy, authorization=authorization or proxy.authorization)
 
     def to_json(self) -> str:
         """Serialize the settings for storage, except the URL, scope and event types, which are stored separately."""

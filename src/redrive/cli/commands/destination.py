@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
-from redrive.cli.destination_setup import check_address, load_signing, new_secret, warn_of_files, warn_of_token
+from redrive.cli.destination_setup import (
+    check_address,
+    load_proxy,
+    load_signing,
+    new_secret,
+    warn_of_files,
+    warn_of_token,
+)
 from redrive.cli.explain import pause_text
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
@@ -300,6 +307,7 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """
     destination = session.backend().destinations.get(name)
     load_signing(session, destination.settings)
+    load_proxy(session)
     describe_change(destination=destination.name)
     result = session.backend().destinations.test(
         destination.destination_id, tenant=destination.tenant, actor=session.actor, reason=reason

@@ -11,6 +11,7 @@ import typer
 from rich.text import Text
 
 from redrive.cli.command import Yes, command
+from redrive.cli.destination_setup import load_proxy
 from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
@@ -110,6 +111,7 @@ def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport
     from redrive.rehearsal.deduplication import send_twice
     from redrive.webhooks.url import parse_url
 
+    load_proxy(session)
     app = session.app()
     destination = app.destinations.get(name, actor=session.actor)
     origin = parse_url(destination.settings.url).origin

@@ -4,7 +4,8 @@ Each step has its own timeout within the total, and each failure identifies its 
 so every failure is unsent.
 
 Every resolved address is checked, and one blocked address rejects the host. Connections use the checked IP address,
-never the name, which prevents DNS rebinding. The same applies to the CONNECT request sent to a proxy.
+never the name, which prevents DNS rebinding. The same applies to the CONNECT request sent to a proxy, unless
+it is set to connect by name: the checks still run, but the proxy's own lookup decides the address.
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ import logging
 import os
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from redrive.process import fork
+from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.observation import Fault, Phase, TransportFailure
 from redrive.webhooks.sender.handshake import Handshaker
 from redrive.webhooks.sender.pool import EndpointPool, Pools
@@ -36,6 +38,10 @@ MAX_ADDRESSES: Final = 8
 _LOCAL_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
 _CONNECTION_LOST_ERRORS = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
 _GAI_ERROR_NAMES = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
+_PUBLIC_ONLY: Final = AddressPolicy()
+_LOCAL_DOMAINS: Final = frozenset(
+    ("arpa", "consul", "corp", "home", "internal", "intranet", "lan", "local", "localdomain", "localhost", "svc")
+)
 _log = logging.getLogger("redrive.webhooks")
 
 
@@ -81,7 +87,7 @@ class Dialler:
             context = self._tls_context(endpoint)
             # This step paces a burst, which would otherwise start a lookup thread for every host at once.
             session = None if context is None else await self._start_handshake(context, endpoint, total_at)
-            addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
+            addresses = await self._targets(endpoint, timeouts, total_at)
             sock = await self._connect_any(endpoint, addresses, timeouts, total_at)
             if session is not None:
                 await self._finish_handshake(session, sock, min(pools.loop.time() + timeouts.tls, total_at))
@@ -102,6 +108,20 @@ class Dialler:
             raise DialFailed(key_material_failure(exc, endpoint.tls)) from None
         except ValueError:  # an invalid file path
             raise _dial_error(Phase.TLS, Fault.OURS, "key_material") from None
+
+    async def _targets(self, endpoint: HttpEndpoint, timeouts: Timeouts, total_at: float) -> Sequence[IPAddress | str]:
+        """Return the checked addresses to try or, for a proxy that connects by name, the host's name."""
+        by_name = endpoint.proxy is not None and endpoint.proxy.by_name and literal_address(endpoint.host) is None
+        try:
+            addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
+        except DialFailed as exc:
+            # On some networks, only the proxy can resolve public names.
+            is_unresolved = exc.failure.phase is Phase.DNS and exc.failure.fault is not Fault.OURS
+            if not (by_name and is_unresolved and _has_public_name(endpoint)):
+                raise
+            return [endpoint.host]
+        is_direct = any(_is_direct(endpoint, address) for address in addresses)
+        return [endpoint.host] if by_name and not is_direct else addresses
 
     async def _allowed_addresses(self, endpoint: HttpEndpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
         """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
@@ -174,7 +194,7 @@ class Dialler:
         return addresses
 
     async def _connect_any(
-        self, endpoint: HttpEndpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
+        self, endpoint: HttpEndpoint, addresses: Sequence[IPAddress | str], timeouts: Timeouts, total_at: float
     ) -> socket.socket:
         """Open a TCP connection or proxy tunnel to the first address that accepts it."""
         loop = asyncio.get_running_loop()
@@ -186,7 +206,7 @@ class Dialler:
             # Split the remaining time, so that an unresponsive address cannot use all of it.
             address_deadline = deadline if remaining == 1 else now + (deadline - now) / remaining
             try:
-                if endpoint.proxy is None:
+                if _is_direct(endpoint, address):
                     return await self._connect(str(address), endpoint.port, address_deadline)
                 return await self._tunnel(endpoint, address, address_deadline, timeouts, total_at)
             except DialFailed as exc:
@@ -220,7 +240,7 @@ class Dialler:
         return sock
 
     async def _tunnel(
-        self, endpoint: HttpEndpoint, address: IPAddress, until: float, timeouts: Timeouts, total_at: float
+        self, endpoint: HttpEndpoint, address: IPAddress | str, until: float, timeouts: Timeouts, total_at: float
     ) -> socket.socket:
         proxy = endpoint.proxy
         assert proxy is not None
@@ -284,6 +304,20 @@ class Dialler:
                 # create_connection. Otherwise the object would later close a reused descriptor.
                 sock.detach()
         return connection
+
+
+def _is_direct(endpoint: HttpEndpoint, address: IPAddress | str) -> bool:
+    if endpoint.proxy is None:
+        return True
+    return endpoint.proxy.public_only and not isinstance(address, str) and _PUBLIC_ONLY.judge(address) is not None
+
+
+def _has_public_name(endpoint: HttpEndpoint) -> bool:
+    """Return whether a host could be public, judging by its name alone."""
+    name = endpoint.host.rstrip(".").lower()
+    _, dot, domain = name.rpartition(".")
+    is_excluded = endpoint.excluded is not None and name in endpoint.excluded.names
+    return bool(dot) and domain[:1].isalpha() and domain not in _LOCAL_DOMAINS and not is_excluded
 
 
 async def _connect_socket(sock: socket.socket, address: str, port: int, until: float) -> None:

@@ -8,23 +8,23 @@ import socket
 from typing import Final
 
 from redrive.webhooks.observation import Fault, Phase, TransportFailure
-from redrive.webhooks.sender.request import IPAddress
+from redrive.webhooks.sender.request import IPAddress, authority
 
 MAX_RESPONSE_BYTES: Final = 16_384
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\n]*)?")
 
 
 async def open_tunnel(
-    sock: socket.socket, address: IPAddress, port: int, authorization: bytes | None
+    sock: socket.socket, address: IPAddress | str, port: int, authorization: bytes | None
 ) -> TransportFailure | None:
-    """Open a tunnel to ``address`` through the proxy on ``sock``. Return None on success.
+    """Open a tunnel to an address or host name through the proxy on ``sock``. Return None on success.
 
     A 407 is a local configuration error; any other non-2xx status is a refusal by the proxy. Raises OSError if the
     connection breaks. The caller must apply a timeout.
     """
     loop = asyncio.get_running_loop()
-    authority = (f"[{address}]" if address.version == 6 else f"{address}").encode() + b":%d" % port
-    request = b"CONNECT %b HTTP/1.1\r\nHost: %b\r\n" % (authority, authority)
+    target = authority(str(address), port).encode()
+    request = b"CONNECT %b HTTP/1.1\r\nHost: %b\r\n" % (target, target)
     if authorization is not None:
         request += b"Proxy-Authorization: %b\r\n" % authorization
     await loop.sock_sendall(sock, request + b"\r\n")

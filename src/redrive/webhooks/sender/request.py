@@ -93,6 +93,13 @@ class Proxy:
     port: int
     authorization: bytes | None = field(default=None, repr=False)
     """The value of ``Proxy-Authorization``."""
+    by_name: bool = False
+    """Whether CONNECT carries the host's name instead of its checked address."""
+    public_only: bool = False
+    """Whether private addresses are reached directly."""
+
+    def __str__(self) -> str:
+        return authority(self.host, self.port)
 
     def __post_init__(self) -> None:
         _check_host(self.host, "proxy.host")
@@ -372,6 +379,11 @@ def _check_target(target: bytes) -> bool:
     if is_valid and len(target) <= 256 and len(_known_targets) < _KNOWN_MAX:
         _known_targets.add(target)
     return is_valid
+
+
+def authority(host: str, port: int) -> str:
+    """Return ``host:port``, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _check_host(host: str, param: str) -> None:

@@ -1,0 +1,115 @@
+"""The application's egress proxy, and a destination's own."""
+
+import asyncio
+import socket
+from base64 import b64encode
+from ipaddress import ip_address
+
+import pytest
+from tests.support.cli_rig import ok, run
+from tests.support.endpoints_rig import add_internal
+from tests.support.scripted_server import ReadRequest, ScriptedServer, Send, Tunnel
+
+from redrive import AddressPolicy, DestinationSettings
+from redrive.webhooks.endpoint_addresses import InternalHosts
+from redrive.webhooks.secrets import SecretUnavailable
+from redrive.webhooks.sender import HttpEndpoint, Proxy, Request, Sender
+from redrive.webhooks.sender.resolver import SystemResolver
+
+pytestmark = pytest.mark.slow
+on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
+TOKEN = b64encode(b"me:hunter2@/:")
+
+
+@pytest.fixture
+def proxy():
+    with ScriptedServer([ReadRequest(), Tunnel()]) as server:
+        yield server
+
+
+def url_of(proxy):
+    return f"http://me:hunter2%40%2F%3A@127.0.0.1:{proxy.port}/"
+
+
+@on_sqlite
+def test_webhooks_endpoints_and_test_requests_use_the_proxy(saas, proxy, caplog):
+    caplog.set_level("DEBUG")
+    saas.app.configure_webhooks(proxy=url_of(proxy))
+    saas.app.destinations.add("orders", DestinationSettings(saas.hooks.url("/orders"), allow_http=True))
+    saas.acme.create(saas.hooks.url("/acme"))
+    for tenant in ("default", "acme"):
+        saas.publish(tenant=tenant)
+        saas.work()
+    assert saas.app.destinations.test("orders").delivered
+    assert len(saas.received()) == 3
+    assert [TOKEN in request for request in proxy.requests] == [True] * 3
+    visible = f"{caplog.text} {saas.app.signing} {saas.hooks.seen} {list(saas.app.audit.export())}"
+    assert "hunter2" not in visible
+    assert TOKEN.decode() not in visible
+
+
+@on_sqlite
+def test_alerts_use_the_proxy_and_commands_hide_its_password(saas, proxy, monkeypatch):
+    monkeypatch.setenv("REDRIVE_LEDGER", saas.url)
+    monkeypatch.setenv("REDRIVE_PROXY", url_of(proxy))
+    monkeypatch.setenv("REDRIVE_ALERTS", saas.hooks.url("/alerts"))
+    results = [
+        ok("check", "--test-alert"),
+        ok("config", "-o", "json"),
+        run("config", "--proxy", "http://me:hunter2"),
+        run("destination", "add", "orders", saas.hooks.url("/"), "--proxy", url_of(proxy)),
+    ]
+    assert len(saas.received("/alerts")) == proxy.connections == 1
+    assert "env:NAME" in results[-1].err
+    assert not any("hunter2" in result.out + result.err for result in results)
+
+
+@on_sqlite
+def test_own_proxy_wins_and_a_missing_default_is_never_bypassed(saas, proxy, monkeypatch):
+    monkeypatch.setenv("OWN_PROXY", url_of(proxy))
+    saas.app.configure_webhooks(proxy="env:UNSET_PROXY")
+    for name, own in (("a", "env:OWN_PROXY"), ("b", f"http://127.0.0.1:{proxy.port}/"), ("c", None)):
+        saas.app.destinations.add(name, DestinationSettings(saas.hooks.url("/"), allow_http=True, proxy=own))
+    assert all(saas.app.destinations.test(name).delivered for name in "ab")
+    assert [TOKEN in request for request in proxy.requests] == [True, False]
+    for send in (lambda: saas.app.destinations.test("c"), saas.work):
+        with pytest.raises(SecretUnavailable, match="UNSET_PROXY"):
+            send()
+
+
+@on_sqlite
+def test_private_service_is_reached_directly(saas, proxy):
+    saas.app.configure_webhooks(proxy=url_of(proxy), proxy_by_name=True)
+    add_internal(saas)
+    saas.publish("jobs.send")
+    saas.work()
+    assert (len(saas.received("/jobs")), proxy.connections) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    ("host", "addresses", "is_requested"),
+    [
+        ("a.example", ["127.0.0.1"], True),
+        ("a.example", [], True),
+        ("a.example", ["127.0.0.1", "127.0.0.2"], False),
+        ("a.example", ["127.0.0.3"], False),
+        *((host, [], False) for host in ("127.0.0.2", "database", "database.internal", "jobs.example")),
+    ],
+)
+def test_connecting_by_name_keeps_the_ssrf_checks(host, addresses, is_requested):
+    def lookup(name, port):
+        if not addresses:
+            raise socket.gaierror(socket.EAI_NONAME, "unknown")
+        return ["127.0.0.3"] if name == "jobs.example" else addresses
+
+    async def send(proxy):
+        guard = AddressPolicy.build(["127.0.0.1/32", "127.0.0.3/32"]).judge
+        excluded = InternalHosts(frozenset({"jobs.example"}), exempt=frozenset({ip_address("127.0.0.1")}))
+        sender = Sender(resolver=SystemResolver(getaddrinfo=lookup))
+        endpoint = HttpEndpoint("http", host, proxy.port, guard, proxy=proxy, excluded=excluded)
+        await sender.send(Request(endpoint, b"/", [], b""))
+        await sender.close()
+
+    with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 403 No\r\n\r\n")]) as server:
+        asyncio.run(send(Proxy("127.0.0.1", server.port, by_name=True)))
+    assert [request.split()[1].decode() for request in server.requests] == [f"{host}:{server.port}"] * is_requested
