@@ -42,7 +42,12 @@ _OMITTED_TENANT = dict.fromkeys(
 _ANY_SUBJECT = dict.fromkeys(
     ("Redrive.show", "Client.show"), "returns the same values, annotated Any because the ID's value selects the class"
 )
+_SIZE_OPTIONS = dict.fromkeys(
+    ("redrive destination add --max-response-body", "redrive destination change --max-response-body"),
+    "also takes a size with a unit",
+)
 ON_PURPOSE: dict[str, str] = {
+    **_SIZE_OPTIONS,
     **_SAME_AS_ENQUEUE,
     **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
     **dict.fromkeys(_WIDER_ATTRIBUTES, "has another type only if the policy uses an option added after 0.4.0"),
@@ -59,7 +64,7 @@ ON_PURPOSE: dict[str, str] = {
 
 def allowed_changes(version: str) -> set[str]:
     """Return the signatures that have changed on purpose since a build."""
-    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT}
+    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT | _SIZE_OPTIONS}
     return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
 
