@@ -18,7 +18,7 @@ def sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox
     """Run the shop against a temporary database."""
     url = f"sqlite:///{tmp_path}/shop.db"
     monkeypatch.setattr(shop, "engine", create_engine(url))
-    with Sandbox(shop.jobs, ledger=url) as sandbox:
+    with Sandbox(shop.jobs) as sandbox:
         yield sandbox
 
 

@@ -110,12 +110,9 @@ def test_assert_enqueued_sees_jobs_in_an_open_transaction(kind: str, request: py
             sandbox.drain()
         assert len(calls) == 3
     # The next test finds nothing of this one.
-    leftover_queries = {
-        "sqlite": "SELECT name FROM sqlite_schema WHERE name NOT LIKE 'sqlite_%'",
-        "postgres": "SELECT nspname FROM pg_namespace WHERE nspname LIKE 'redrive%'",
-    }
-    with engine.connect() as connection:
-        assert connection.execute(sa.text(leftover_queries[kind])).all() == []
+    with Sandbox(app, ledger=url) as sandbox:
+        assert sandbox.deliveries() == []
+    assert sa.inspect(engine).get_table_names() == []
 
 
 @pytest.mark.promise("sandbox-has-a-receiver")

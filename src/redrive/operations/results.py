@@ -6,7 +6,7 @@ import asyncio
 import json
 import math
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -53,6 +53,8 @@ class Results(ReportsWrongTypes):
     def __init__(self, ledger: Ledger, run_pending: Callable[[], Awaitable[None]] | None = None) -> None:
         self._ledger = ledger
         self._run_pending = run_pending  # set in a sandbox, which has no worker to wait for
+        self._block_on: Callable[[Coroutine[Any, Any, Any]], Any] | None = None
+        """A sandbox's way to run jobs in the test's own thread and context."""
 
     def wait(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
         """Wait until a job has finished, including its retries, and return its result.
@@ -72,6 +74,8 @@ class Results(ReportsWrongTypes):
             NotFound: The job does not exist, is not committed yet or was deleted by ledger retention.
         """
         if self._run_pending is not None:
+            if self._block_on is not None and asyncio._get_running_loop() is None:
+                return self._block_on(self.wait_async(delivery_id, timeout))
             with ThreadPoolExecutor(1) as executor:  # this thread may already have an event loop
                 return executor.submit(run_in_shared_loop, self.wait_async(delivery_id, timeout)).result()
         for interval_s in _poll_intervals(timeout):

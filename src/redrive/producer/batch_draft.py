@@ -101,7 +101,10 @@ class BatchDraft:
         return self
 
     def __exit__(self, *exc: object) -> None:
-        self._spool.close()
+        with self._spool as spool:
+            if self._producer._on_ledger_open is not None:  # a sandbox may repeat the write until the caller commits
+                spool.seek(0)
+                self._spool = io.BytesIO(spool.read())
 
     # Validation.
 

@@ -100,6 +100,8 @@ class Producer(ReportsWrongTypes):
 
     _original: Self | None = None
     """In a copy, the producer that owns the connections."""
+    _on_ledger_open: Callable[[Ledger], None] | None = None
+    """Set by a sandbox, which adapts the ledger to the test's transactions."""
 
     def __init__(
         self,
@@ -265,7 +267,10 @@ class Producer(ReportsWrongTypes):
                 ledger = self._ledger
                 if ledger is None:
                     resolved_url = self._locate()
-                    ledger = self._ledger = opening.open_ledger(resolved_url, self.environment, self._clock)
+                    ledger = opening.open_ledger(resolved_url, self.environment, self._clock)
+                    if self._on_ledger_open is not None:
+                        self._on_ledger_open(ledger)
+                    self._ledger = ledger
                     self._place, self._in_use = resolved_url, True
         if (report := current_dry_run()) is not None:
             from redrive.operations.dry_run import DryRunLedger

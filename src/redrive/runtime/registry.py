@@ -96,6 +96,7 @@ class HandlerRegistry(Producer):
         self._uses_default_random = random is None
         self._runs_schedules = True
         """False in a sandbox, except while it simulates a period of time."""
+        self._block_on_sandbox: Callable[[Any], Any] | None = None
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         """Runs all pending jobs. Set only inside a test ``Sandbox``, which has no worker."""
         self._pool: Threads | None = None
@@ -392,7 +393,9 @@ class HandlerRegistry(Producer):
         from redrive.operations.results import Results
 
         # In a test sandbox, waiting runs the pending jobs, unless the caller is itself a job.
-        return Results(self.ledger, None if current_context() else self._drain_sandbox)
+        results = Results(self.ledger, None if current_context() else self._drain_sandbox)
+        results._block_on = self._block_on_sandbox
+        return results
 
     @property
     def is_sandboxed(self) -> bool:

@@ -7,12 +7,15 @@ import contextlib
 import inspect
 import json
 import logging
+import re
 import secrets
 import tempfile
 import threading
-from collections.abc import Callable, Iterable, Sequence
+import warnings
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
 
@@ -21,8 +24,8 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
 from redrive.domain.pools import handler_names
 from redrive.domain.values import duration_us
-from redrive.errors import Conflict
-from redrive.ledger import opening
+from redrive.errors import ConfigError, Conflict, InvalidInput
+from redrive.ledger.callers import async_connection_error
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
@@ -35,6 +38,8 @@ from redrive.tasks.arguments import split_tags
 from redrive.tasks.task import Task
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import SandboxReceiver
+from redrive.testing.ledgers import ENVIRONMENT as ENVIRONMENT
+from redrive.testing.ledgers import ledger_in, temporary_ledger
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -42,11 +47,17 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.ledger.records import DeadLetterView, DeliveryView
     from redrive.ledger.tx import Tx
+    from redrive.testing.mirror import SessionMirror
 
-ENVIRONMENT: Final = "testing"
 MAX_ITEMS: Final = 1000
 """The maximum number of rows per query, and of clock advances per drain."""
 _PAUSE_REASON: Final = "schedules do not run automatically in a sandbox"
+_IN_MEMORY: Final = re.compile(r"sqlite://(/?$|/.*(:memory:|mode=memory))")
+_UNCOMMITTED: Final = "the sandbox cannot run jobs that were enqueued in a transaction that is still open"
+_COMMIT_HINT: Final = (
+    "commit or roll back first; if a fixture rolls the transaction back after the test, "
+    "enqueue with a SQLAlchemy Session that is bound to its connection, and commit that session"
+)
 
 
 class _Anything:
@@ -103,11 +114,14 @@ class Sandbox(ReportsWrongTypes):
     :meth:`run_for`, or when triggered with ``app.schedules.run(name)``. The application's message brokers are not
     contacted, and a temporary key replaces its ``secret_keys``. Waiting for a job's result also drains the sandbox.
 
+    A job enqueued with a SQLAlchemy session runs if that session commits, even inside a test's outer transaction or on
+    in-memory SQLite. Jobs then run one at a time on the test's connection, and ``isolate`` is ignored.
+
     Args:
         app: The application. It can be in only one sandbox at a time.
-        ledger: The URL of the test database, needed if the code enqueues with ``connection=``. The sandbox creates
-            its tables there (in a separate schema on PostgreSQL) and drops them on exit. Defaults to a temporary
-            SQLite file.
+        ledger: The URL of the test database, needed if the code passes a psycopg, asyncpg or sqlite3 connection as
+            ``connection=``. On PostgreSQL, the ledger has its own schema, which is emptied for each sandbox and dropped
+            when the process exits. On SQLite, its tables are dropped on exit. Defaults to a temporary SQLite file.
         clock: The clock to use. Defaults to a new :class:`Clock` set to the current time.
     """
 
@@ -118,19 +132,36 @@ class Sandbox(ReportsWrongTypes):
         """The URL of the ledger to use, or None for a temporary SQLite file."""
         self._inboxes: list[SandboxReceiver] = []
         self._drain_lock = threading.Lock()
+        self._mirror: SessionMirror | None = None
+        self._block_on: Callable[[Coroutine[Any, Any, None]], None] = run_in_shared_loop
+        self._job_connections: Callable[[Redrive], contextlib.AbstractAsyncContextManager[Any]] = contextlib.nullcontext
 
     def __enter__(self) -> Self:
+        with contextlib.ExitStack() as stack:
+            self._start(stack)
+            self._exit_stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self._exit_stack.close()
+
+    def _start(self, stack: contextlib.ExitStack) -> None:
+        """Switch the application to a new ledger, and add the steps that undo this to ``stack``."""
         app = self.app
+        self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="redrive-testing-")))
+        database_url = re.sub(r"^sqlite\+\w+:", "sqlite:", self._given or "sqlite://")
+        if is_temporary := bool(_IN_MEMORY.match(database_url)):
+            url = temporary_ledger(self._folder, self.clock())
+        else:
+            url = stack.enter_context(ledger_in(database_url, self.clock))
+        attributes = {name: getattr(app, name) for name in _OVERRIDDEN_ATTRIBUTES}
+        app.url = url  # raises, and changes nothing, if a worker is running
+        stack.callback(self._restore, attributes, app.queues)
+        stack.callback(app.close)
         app.close()
-        self._folder = tempfile.TemporaryDirectory(prefix="redrive-testing-")
-        self._saved_attributes = {name: getattr(app, name) for name in _OVERRIDDEN_ATTRIBUTES}
-        app.url = self._given or f"sqlite:///{self._folder.name}/redrive.db"
-        if opening.is_postgres(app.url):
-            app.url += f"{'&' if '?' in app.url else '?'}schema=redrive_test_{secrets.token_hex(6)}"
         app.environment = ENVIRONMENT
         app.worker_settings = replace(app.worker_settings, solo_children=0)
         app.mechanism = DATABASE
-        self._queues = app.queues
         app.add_queues(
             {
                 name: replace(queue_settings, sandboxed=True, consume=None, auto_import=False)
@@ -142,22 +173,27 @@ class Sandbox(ReportsWrongTypes):
         app._clock = self.clock
         app._random = lambda: 0.5
         app._drain_sandbox = self._drain_for_result
-        app.init()
+        self._follow_sessions(stack, is_temporary=is_temporary)
         self._stop_schedules(app.known_schedules)
-        return self
 
-    def __exit__(self, *exc: object) -> None:
-        try:
-            self.app.close()
-            if self._given is not None:
-                opening.drop(self.app.url)
-        finally:
-            for name, value in self._saved_attributes.items():
-                setattr(self.app, name, value)
-            self.app.add_queues(self._queues)
-            for inbox in self._inboxes:
-                inbox.close()
-            self._folder.cleanup()
+    def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
+        from redrive.testing import job_connections, open_connections
+        from redrive.testing.mirror import SessionMirror
+
+        open_connections.start_tracking()
+        self._block_on = self.app._block_on_sandbox = job_connections.block_on
+        self._job_connections = job_connections.prepared
+        self._mirror = SessionMirror(self.app, is_temporary=is_temporary)
+        stack.enter_context(self._mirror.installed())
+        stack.callback(open_connections.unlock_sqlite_file, self.app.url)
+
+    def _restore(self, attributes: dict[str, Any], queues: Mapping[str, Any]) -> None:
+        for name, value in attributes.items():
+            setattr(self.app, name, value)
+        self.app.add_queues(queues)
+        self.app._apply_pending_binding()
+        for inbox in self._inboxes:
+            inbox.close()
 
     # Running.
 
@@ -172,9 +208,10 @@ class Sandbox(ReportsWrongTypes):
         Raises:
             UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
             AssertionError: A handler is still running after its timeout, or work remains after 1,000 clock advances.
+            ConfigError: A SQLAlchemy session has enqueued jobs, and has neither committed nor rolled back.
         """
         _refuse_in_event_loop("drain")
-        run_in_shared_loop(self.drain_async(may_die=may_die))
+        self._block_on(self.drain_async(may_die=may_die))
 
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
@@ -194,7 +231,7 @@ class Sandbox(ReportsWrongTypes):
             AssertionError: A handler is still running after its timeout.
         """
         _refuse_in_event_loop("run_for")
-        run_in_shared_loop(self.run_for_async(duration, may_die=may_die))
+        self._block_on(self.run_for_async(duration, may_die=may_die))
 
     async def run_for_async(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
         """Run :meth:`run_for` on the current event loop."""
@@ -237,11 +274,13 @@ class Sandbox(ReportsWrongTypes):
         raise AssertionError(f"there is still work after the clock has moved {MAX_ITEMS} times")
 
     async def _run(self, ends_at: int | None, may_die: bool) -> None:
+        self._report_uncommitted_jobs()
         already_dead = {
             (dead_letter.delivery, dead_letter.generation) for dead_letter in await asyncio.to_thread(self.dead_letters)
         }
         with _ExceptionRecorder() as exception_recorder:
-            await self._work_until(ends_at)
+            async with self._job_connections(self.app):
+                await self._work_until(ends_at)
         new_dead_letters = [
             dead_letter
             for dead_letter in await asyncio.to_thread(self.dead_letters)
@@ -257,6 +296,15 @@ class Sandbox(ReportsWrongTypes):
             raise UnexpectedDeadLetters(
                 f"{len(new_dead_letters)} dead, with may_die=False:\n{listing}"
             ) from exception_recorder.last
+
+    def _report_uncommitted_jobs(self) -> None:
+        if self._mirror is None:
+            return
+        if self._mirror.has_uncommitted_writes:
+            raise ConfigError(_UNCOMMITTED, hint=_COMMIT_HINT)
+        # A driver's connection may be in a later transaction than the one that enqueued, so this is only a warning.
+        if self._mirror.has_open_direct_writer and not self.deliveries():
+            warnings.warn(f"{_UNCOMMITTED}; {_COMMIT_HINT}", RuntimeWarning, stacklevel=1)
 
     async def _drain_for_result(self) -> None:
         """Drain for a caller that waits for a result. Callers take turns, so the clock never moves during a job."""
@@ -289,14 +337,16 @@ class Sandbox(ReportsWrongTypes):
             name: A task, handler name or event type to filter by. Defaults to all.
             connection: A transaction to read in, so that its uncommitted deliveries are included.
         """
-
-        def query(tx: Tx, now: int = 0) -> list[SandboxDelivery]:
-            views = search_deliveries(tx, DeliveryFilter(), None, MAX_ITEMS).items
-            all_work = (_load_work(tx, view) for view in reversed(views))
-            return [work for work in all_work if name is None or _has_name(work, name)]
-
-        ledger = self.app.ledger
-        return ledger.read_sync(query) if connection is None else ledger.run_in(connection, query)
+        ledger, query = self.app.ledger, partial(_read_deliveries, name)
+        if connection is None:
+            return ledger.read_sync(query)
+        try:
+            return ledger.lookup_sync(query, connection)
+        except InvalidInput as exc:
+            if exc.message == async_connection_error().message:
+                hint = "commit and omit connection=, or use a SQLAlchemy session in a sandbox without ledger="
+                raise InvalidInput(exc.message, param="connection", hint=hint) from None
+            raise
 
     def assert_enqueued(
         self,
@@ -342,6 +392,8 @@ class Sandbox(ReportsWrongTypes):
             )
             expected_count = "at least one" if times is None else str(times)
             listing = "\n".join(f"  {work}" for work in all_work) or "  nothing"
+            if self._mirror and (self._mirror.has_uncommitted_writes or self._mirror.has_open_direct_writer):
+                listing += "\nto include the jobs of an open transaction, commit it or pass it as connection="
             raise AssertionError(
                 f"{expected_count} expected, {len(matches)} found: {criteria}\naccepted so far:\n{listing}"
             )
@@ -362,7 +414,7 @@ class Sandbox(ReportsWrongTypes):
         inbox = SandboxReceiver()
         self._inboxes.append(inbox)
         number = len(self._inboxes)
-        secret = Path(self._folder.name) / f"inbox-{number}.secret"
+        secret = self._folder / f"inbox-{number}.secret"
         secret.write_text(inbox.secret)
         ports = {443, *(open_inbox.port for open_inbox in self._inboxes)}
         self.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], ports, allow_http=True)
@@ -379,12 +431,13 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "url",
     "environment",
     "mechanism",
-    "worker_settings",
+    "_worker",
     "_clock",
     "_random",
     "_address_policy",
     "_endpoint_address_policy",
     "_drain_sandbox",
+    "_block_on_sandbox",
     "_runs_schedules",
     "_secret_keys",
 )
@@ -417,6 +470,12 @@ def _arguments_of(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask
         return split_tags(payload)[0]
     parameters = list(inspect.signature(name.func).parameters)[name.takes_context :]
     return dict(zip(parameters, payload.get("args", ()), strict=False)) | payload.get("kwargs", {})
+
+
+def _read_deliveries(name: str | Task[..., Any] | DjangoTask | None, tx: Tx) -> list[SandboxDelivery]:
+    views = search_deliveries(tx, DeliveryFilter(), None, MAX_ITEMS).items
+    all_work = (_load_work(tx, view) for view in reversed(views))
+    return [work for work in all_work if name is None or _has_name(work, name)]
 
 
 def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:

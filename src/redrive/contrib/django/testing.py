@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import replace
 from typing import Any, Self
 from unittest.mock import patch
 
@@ -16,6 +15,7 @@ from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.testing.clock import Clock
 from redrive.testing.sandbox import Sandbox
+from redrive.testing.serial_jobs import one_job_at_a_time
 from redrive.worker.scopes.django import close_async_connections
 
 
@@ -54,12 +54,14 @@ class DjangoSandbox(Sandbox):
         """Use a temporary ledger, because a worker could not see jobs in the test's transaction."""
         self._given = None
         super().__enter__()
-        app.worker_settings = replace(app.worker_settings, slots=1)  # jobs share the test's connections
         self._test_connections = connections.all()
         mirror = SavepointMirror(app.connection, app.ledger)
         self._cleanup.enter_context(mirror.installed())
         self._cleanup.enter_context(patch.object(app, "savepoint_mirror", mirror))
         return self
+
+    def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
+        """Ignore SQLAlchemy, because jobs follow Django's transactions."""
 
     def __exit__(self, *exc: object) -> None:
         self._cleanup.close()
@@ -78,8 +80,7 @@ class DjangoSandbox(Sandbox):
                         hint="drain after the block ends, and enter the sandbox in setUp() or in the test itself",
                     )
                 stack.enter_context(shared_with_all_threads(self._test_connections))
-                for job in app.job_handlers.values():  # a child process cannot share a connection
-                    stack.enter_context(patch.object(job, "isolate", False))
+                stack.enter_context(one_job_at_a_time(app))
             await super()._work_until(ends_at)
 
 

@@ -1,0 +1,22 @@
+"""Worker settings for jobs that share a test's database connection."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+from unittest.mock import patch
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+
+@contextlib.contextmanager
+def one_job_at_a_time(app: Redrive) -> Iterator[None]:
+    """Make workers that start during the block run one job at a time, in this process."""
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(patch.object(app, "_worker", replace(app._worker, slots=1, spare_slots=0, threads=None)))
+        for job in app.job_handlers.values():  # a child process cannot share a connection
+            stack.enter_context(patch.object(job, "isolate", False))
+        yield
