@@ -1,7 +1,7 @@
 -- Statements with which test sandboxes reuse a ledger, instead of running the migrations for each test.
 
 -- name: sandbox_set_created_at
-UPDATE {schema}.ledger SET created_at = $1
+UPDATE {schema}.ledger SET created_at = $1::bigint
 
 -- name: sandbox_set_clock (sqlite)
 UPDATE clock SET now = ?
