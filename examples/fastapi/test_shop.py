@@ -20,6 +20,7 @@ def sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox
     monkeypatch.setattr(shop, "engine", create_engine(url))
     with Sandbox(shop.jobs) as sandbox:
         yield sandbox
+    shop.engine.dispose()
 
 
 def test_welcome_email_is_retried_with_the_same_id(sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch) -> None:
