@@ -379,7 +379,7 @@ def test_queue_setup_prints_broker_definitions_that_match_the_queues_it_creates(
 
 @only("sqs")
 @pytest.mark.full
-def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Redrive, monkeypatch: Any) -> None:
+def test_the_iam_policy_allows_a_worker_and_dead_peek(source: Source, app: Redrive, monkeypatch: Any) -> None:
     app.add_queues(source.create(region="us-east-1"))
     source.publish([1, "poison"])
     statements = ok("queue", "setup", "orders", "--iam").json["Statement"]
@@ -394,6 +394,8 @@ def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Re
     record(app)
     app.run(burst=True)
     app.queue_status()
+    ok("dead", "peek", "orders")
+    assert "sqs:ChangeMessageVisibility" in dict(requests)
     assert len(requests) >= 6
     assert requests <= {(action, statement["Resource"]) for statement in statements for action in statement["Action"]}
 

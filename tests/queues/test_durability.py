@@ -77,10 +77,14 @@ def test_broker_health_check_warns_when_the_consumed_rabbitmq_queue_is_a_stream(
 
 
 @pytest.mark.parametrize("kind", ["redis-stream", "bullmq"])
-def test_check_warns_about_redis_without_an_append_only_file(request: pytest.FixtureRequest, kind: str) -> None:
+def test_check_warns_about_redis_that_can_lose_messages(request: pytest.FixtureRequest, kind: str) -> None:
     with RedisServer() as server, redis.Redis.from_url(server.url) as client:
         table = new_queue(request, kind, url=server.url)
         client.hset(f"bull:{table['queue']}:meta", "version", "bullmq:6.9.0")
         assert states(table) == ["ok"]
         client.config_set("appendonly", "no")
         assert states(table) == ["ok", "warning"]
+        client.config_set("maxmemory-policy", "volatile-lru")  # evicts only keys with an expiry
+        assert states(table) == ["ok", "warning"]
+        client.config_set("maxmemory-policy", "allkeys-lru")
+        assert states(table) == ["ok", "warning", "warning"]

@@ -61,7 +61,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     statements = [allow(queue.queue, send=True, receive=bool(queue.consume))]
     if queue.dead:
         statements.append(allow(queue.dead, send=bool(queue.consume), receive=True))
-        statements[-1]["Action"].append("sqs:ListDeadLetterSourceQueues")
+        statements[-1]["Action"] += ["sqs:ListDeadLetterSourceQueues", "sqs:ChangeMessageVisibility"]
     return {"Version": "2012-10-17", "Statement": statements}
 
 

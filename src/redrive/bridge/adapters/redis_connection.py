@@ -67,16 +67,20 @@ def _preserve_cancellation(pool: Any) -> None:
 
 
 async def persistence_hazards(client: Any, failures: BrokerErrorFactory) -> list[Hazard]:
-    """Report a server without an append-only file."""
+    """Report a server that has no append-only file, or that may evict a queue's keys."""
     with translate_errors(failures):
         try:
-            persistence = await client.info("persistence")
+            server = await client.info()
         except exceptions.ResponseError:  # INFO can be renamed or denied
             return []
-    if persistence.get("aof_enabled", 1):
-        return []
-    problem = "Redis has no append-only file, so a crash loses the messages written since its last snapshot"
-    return [Hazard(problem, "set appendonly yes in the Redis configuration")]
+    hazards = []
+    if not server.get("aof_enabled", 1):
+        problem = "Redis has no append-only file, so a crash loses the messages written since its last snapshot"
+        hazards.append(Hazard(problem, "set appendonly yes in the Redis configuration"))
+    if (policy := server.get("maxmemory_policy", "")).startswith("allkeys-"):
+        problem = f"Redis has maxmemory-policy {policy}, so it can evict the whole queue when its memory is full"
+        hazards.append(Hazard(problem, "set maxmemory-policy noeviction in the Redis configuration"))
+    return hazards
 
 
 def translate(failures: BrokerErrorFactory, error: Exception) -> BrokerError:
