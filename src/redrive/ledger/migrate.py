@@ -162,7 +162,8 @@ def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[A
 def check_environment(found: str | None, environment: str, where: str) -> None:
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     if found is None:
-        raise LedgerCorrupt(f"ledger {where} is missing its environment name")
+        hint = "if it is being restored or replicated, wait for its rows; otherwise restore it from a backup"
+        raise LedgerCorrupt(f"ledger {where} is missing its environment name", hint=hint)
     if found != environment:
         raise environment_mismatch(found, environment, where)
 

@@ -101,7 +101,7 @@ def apply(
             _refuse_published(conn, plan, server)
         pid = 0 if url.pooled else server.pid  # a pooler may use another process for each step
         try:
-            return list(migration_runner.run(conn, pid, plan, make_plan, progress or _log.info))
+            return [*plan.dumped, *migration_runner.run(conn, pid, plan, make_plan, progress or _log.info)]
         except Exception as exc:
             if get_sqlstate(exc) != _NO_PRIVILEGE:
                 raise
@@ -150,8 +150,12 @@ def _plan(
     )
     if not _is_ledger(state, url):
         return plan
-    check_environment(conn, url, environment)
     recorded = _rows(conn, url, "migration_digests")
+    if not recorded and (dumped := _dumped_migrations(conn, url)):
+        plan = replace(plan, dumped=dumped)
+        recorded = [(migration.version, migration.name, migration.digest) for migration in dumped]
+    else:
+        check_environment(conn, url, environment)
     version = max((row[0] for row in recorded), default=0)
     _refuse_newer_schema(conn, url, version)
     migration_rules.check_record(migrations(), recorded, url.where)
@@ -170,6 +174,22 @@ def _plan(
         functions=[name for (name,) in _rows(conn, url, "functions_there")],
         indexes=dict(_rows(conn, url, "migration_indexes")),
     )
+
+
+def _dumped_migrations(conn: psycopg.Connection[Any], url: PostgresUrl) -> tuple[SchemaMigration, ...]:
+    """Return the migrations that a ledger from a schema-only dump already has, or none for any other ledger."""
+    rows = _rows(conn, url, "migration_dumped_version")
+    if not rows:
+        return ()
+    version = rows[0][0]
+    if version is None or version > migrations()[-1].version:
+        raise LedgerVersion(
+            f"ledger {url.where} is empty, and this release does not know the schema version of its tables",
+            param="ledger",
+            hint="if it was loaded from a schema-only dump, migrate the original with this release and dump it again "
+            f"with comments; or run DROP SCHEMA {url.schema} CASCADE in this database, then run: redrive init",
+        )
+    return tuple(migration for migration in migrations() if migration.version <= version)
 
 
 def _claim_functions(conn: psycopg.Connection[Any], url: PostgresUrl, now: int | None) -> None:

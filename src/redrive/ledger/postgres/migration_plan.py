@@ -67,6 +67,8 @@ class MigrationPlan:
     """The names of the installed functions."""
     indexes: Mapping[str, bool] = field(default_factory=dict)
     """Whether each existing index is valid."""
+    dumped: tuple[SchemaMigration, ...] = ()
+    """The migrations whose tables were loaded from a schema-only dump, and which have yet to be recorded."""
 
     def steps(self) -> list[Step]:
         """Return the steps that remain."""
@@ -97,11 +99,22 @@ class MigrationPlan:
         statements += [self._named("migration_assume_owner"), self._named("migration_table"), base_script]
         for migration in self.migrations:
             statements += [migration.text, self._record(migration, migration.version)]
-        statements += [function_script, self._record_functions()]
+        statements += [function_script, self._record_functions(), self._named("migration_label")]
         statements.append(self._named("ledger_insert", self.environment, self.now))
         return self._transaction("creating the ledger", [*self._guard(0), *keeping_backup_roles(statements)])
 
+    def _completion_step(self) -> Step:
+        statements = [
+            *self._guard(0),
+            *(self._record(migration, migration.version) for migration in self.dumped),
+            self._named("migration_initial_rows"),
+            self._named("ledger_insert", self.environment, self.now),
+        ]
+        return self._transaction("completing the empty ledger", statements)
+
     def _upgrade_steps(self) -> Iterator[Step]:
+        if self.dumped:
+            yield self._completion_step()
         guard = self._guard(self.reached)
         new_functions = self._missing_base_functions()
         function_changes: list[str] = []
@@ -137,7 +150,7 @@ class MigrationPlan:
         if rebuilds_parking:
             statements.append(self._named("migration_forget_parked_flows"))
             statements.append(self._named("migration_record_parked_flows", self.now))
-        statements.append(self._named("migration_confirm", self.migrations[-1].version))
+        statements += [self._named("migration_confirm", self.migrations[-1].version), self._named("migration_label")]
         return self._transaction("installing the functions", statements)
 
     def _index_steps(self, builds: Mapping[str, str]) -> Iterator[Step]:

@@ -181,6 +181,30 @@ $$
 -- Turn the provisional records of migrations up to $1 into final ones.
 UPDATE {schema}.schema_migration SET version = -version WHERE version BETWEEN -$1::integer AND -1
 
+-- name: migration_label (postgres)
+-- Repeat the schema version in a comment, which a dump without rows keeps.
+DO $$
+BEGIN
+  EXECUTE format('COMMENT ON TABLE {schema}.schema_migration IS %L',
+                 'redrive schema ' || (SELECT max(version) FROM {schema}.schema_migration));
+EXCEPTION WHEN insufficient_privilege THEN
+  NULL;  -- Migrating does not otherwise require owning this table.
+END
+$$
+
+-- name: migration_dumped_version (postgres)
+-- The version in migration_label's comment, or null. Returns a row only for a ledger that is empty and expects no rows
+-- from a subscription or from a running restore, which adds the primary keys after the rows.
+SELECT substring(obj_description(conrelid, 'pg_class') FROM '^redrive schema ([0-9]+)$')::integer
+FROM pg_constraint
+WHERE conrelid = '{schema}.schema_migration'::regclass AND contype = 'p'
+  AND NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = conrelid)
+  AND NOT EXISTS (SELECT FROM {schema}.ledger) AND NOT EXISTS (SELECT FROM {schema}.delivery)
+
+-- name: migration_initial_rows (postgres)
+-- The rows that migrations insert into a new ledger.
+INSERT INTO {schema}.retention DEFAULT VALUES ON CONFLICT DO NOTHING
+
 -- name: migration_index_settings (postgres)
 -- A concurrent build cannot run in a transaction, so these apply to the session. $1 lock timeout in milliseconds
 SET statement_timeout = 0; SET lock_timeout = $1;
