@@ -98,7 +98,8 @@ class Redrive(
     ``redrive.toml``.
 
     Args:
-        ledger: URL of the SQLite or PostgreSQL database. To choose it later, use :meth:`bind`.
+        ledger: URL of the SQLite or PostgreSQL database, or a reference to it such as ``env:DATABASE_URL``.
+            To choose it later, use :meth:`bind`.
         environment: Environment name, which must match the one stored in the ledger.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         worker: Worker settings, such as concurrency and lease duration.
@@ -179,7 +180,7 @@ class Redrive(
             random=random,
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
-        self.mechanism = check_mechanism(mechanism)
+        self.mechanism = check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None

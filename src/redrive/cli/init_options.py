@@ -69,7 +69,7 @@ class InitOptions:
         return [name for name, value in self._values.items() if getattr(configured, name) == value]
 
     def _load_without_options(self) -> Settings:
-        return load(config=self._session.config, profile=self._profile)
+        return load(config=self._session.config, profile=self._profile, resolve=())
 
     def _has_profiles(self) -> bool:
         pyproject_table = _read_toml("pyproject.toml").get("tool", {}).get("redrive", {})

@@ -22,7 +22,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import read_instant
 from redrive.queues.url import check_mechanism, redacted
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.secrets import parse_ref
+from redrive.webhooks.secrets import looks_like_ref, parse_ref
 from redrive.worker.settings import WorkerSettings
 
 __getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
@@ -158,6 +158,11 @@ def _strings(raw: Any, name: str) -> tuple[str, ...]:
     return tuple(string(item, name) for item in _list(raw))
 
 
+def _or_reference(read: Reader) -> Reader:
+    """Extend a reader to accept ``env:NAME`` and ``file:PATH``, which it leaves unresolved."""
+    return lambda raw, name: str(parse_ref(raw, name)) if looks_like_ref(str(raw)) else read(raw, name)
+
+
 def _parse_ledger(raw: Any, name: str) -> str:
     if not string(raw, name).startswith(("http://", "https://")):  # HTTP URLs refer to a remote redrive API
         check_url(raw)
@@ -272,9 +277,9 @@ EGRESS_PROXY: Final = ValueType(_parse_egress_proxy, "URL", display=lambda proxy
 HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
 IMPORT_PATH: Final = ValueType(_parse_import_path, "MODULE:ATTR")
 LABEL: Final = ValueType(check_label, "NAME")
-LEDGER_URL: Final = ValueType(_parse_ledger, "URL")
+LEDGER_URL: Final = ValueType(_or_reference(_parse_ledger), "URL")
 LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
-MECHANISM: Final = ValueType(lambda raw, name: check_mechanism(raw), "URL", display=redacted)
+MECHANISM: Final = ValueType(_or_reference(lambda raw, name: check_mechanism(raw)), "URL", display=redacted)
 NETWORKS: Final = ValueType(_parse_networks, "CIDR", _list_from_text, cli_type=list[str])
 POOLS: Final = ValueType(_parse_pools, "NAME", _pools_from_text, cli_type=list[str])
 PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[str])

@@ -8,6 +8,7 @@ import os
 from redrive.config.settings import load
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger import opening
+from redrive.webhooks.secrets import resolve_setting
 
 _log = logging.getLogger("redrive.config")
 
@@ -23,11 +24,12 @@ def with_file_rules(rules: RecoveryRules, ledger: str, environment: str) -> Reco
     """
     # The host application may define REDRIVE_ variables of its own, which load() would reject.
     variables = ("REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_LEDGER", "REDRIVE_ENVIRONMENT")
-    settings = load(environ={name: os.environ.get(name, "") for name in variables})
+    settings = load(environ={name: os.environ.get(name, "") for name in variables}, resolve=())
     if not settings.is_set("recovery"):
         return rules
-    remote = settings.ledger.startswith(("http://", "https://"))
-    other_ledger = settings.is_set("ledger") and (remote or not opening.is_same_ledger(settings.ledger, ledger))
+    configured = resolve_setting(settings.ledger, "ledger")
+    remote = configured.startswith(("http://", "https://"))
+    other_ledger = settings.is_set("ledger") and (remote or not opening.is_same_ledger(configured, ledger))
     other_environment = settings.is_set("environment") and settings.environment != environment
     if rules == RecoveryRules() and not other_ledger and not other_environment:
         return settings.recovery

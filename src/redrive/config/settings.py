@@ -46,6 +46,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.process.unix import IS_UNIX
 from redrive.queues.url import DATABASE
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.secrets import looks_like_ref, resolve_setting
 from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
 
 if TYPE_CHECKING:
@@ -471,8 +472,11 @@ def load(
     cwd: Path | None = None,
     config: str | None = None,
     profile: str | None = None,
+    resolve: tuple[str, ...] = ("ledger", "mechanism"),
 ) -> Settings:
     """Load settings from all sources. Entries of ``flags`` that are None are ignored.
+
+    In the settings that ``resolve`` names, a reference such as ``env:DATABASE_URL`` is replaced with its value.
 
     Raises :class:`ConfigError` for an unknown, renamed or malformed setting, an unreadable file or a missing profile.
     The message gives the location but never the value.
@@ -493,7 +497,7 @@ def load(
             # Validate every layer, so that an override cannot hide a mistake.
             value = _parse_setting(key, raw, layer)
             if key not in values:
-                values[key] = value
+                values[key] = _resolve_reference(key, value, layer) if key in resolve else value
                 origins[key] = layer.where(key)
     return Settings(**values, origins=MappingProxyType(origins))
 
@@ -616,3 +620,13 @@ def _parse_setting(name: str, raw: Any, layer: _Layer) -> Any:
             return READERS[name](raw, layer.text)
         except InvalidSetting as exc:
             raise InvalidInput(f"{name} must be {exc}") from None
+
+
+def _resolve_reference(name: str, value: str, layer: _Layer) -> Any:
+    if not looks_like_ref(value):
+        return value
+    with errors_at(layer.where(name), param=name, kind=ConfigError):
+        url = resolve_setting(value, name)
+        if looks_like_ref(url):
+            raise InvalidInput(f"{name}: {value} must contain a URL, not another reference")
+    return _parse_setting(name, url, layer._replace(where=lambda _: f"{layer.where(name)}: {value}"))

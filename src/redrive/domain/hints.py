@@ -38,11 +38,14 @@ _QUOTATION_OR_COMMAND: Final = re.compile(
 _ARGUMENT: Final = re.compile(rf""" (?!{PROGRAM} )((?:{_QUOTED}|[^\s'";`()|,]|,(?=\S))+)""")
 _APP_PLACEHOLDER: Final = re.compile(r"(?<= worker) --app MODULE:[A-Z]+\b")
 _SERVER_URL: Final = re.compile(r"([\w+]+://)(?:([^/?#]*)@)?([^@/?#\s]*)(/[^@?#]*)?(?:\?([^@#]*))?")
+_REFERENCE: Final = re.compile(r"env:\w+|file:/[^:@?]+")
 _SECRET_PARAMETER: Final = re.compile(r"(?:password|passwd|pwd|secret|token|_key)\s*=", re.IGNORECASE)
 
 
 def without_credentials(url: str) -> str | None:
     """Return a ledger URL without its passwords and tokens, or None if it is too malformed to find them."""
+    if _REFERENCE.fullmatch(url):
+        return url
     if url.startswith("sqlite:///"):
         return url.partition("?")[0]
     if (match := _SERVER_URL.fullmatch(url)) is None:

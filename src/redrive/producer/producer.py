@@ -119,8 +119,8 @@ class Producer(ReportsWrongTypes):
             raise ConfigError("max_payload_bytes must be 1 byte to 256 MiB", param="max_payload_bytes")
         if producer is not None:
             check_label(producer, "producer")
-        self._initial_url = ledger
-        self._set_url(ledger)
+        self._initial_url = self._resolve_url(ledger, "ledger")
+        self._set_url(self._initial_url)
         self._ledger_pins: set[object] = set()
         """One entry for each running worker."""
         self.environment = environment
@@ -181,7 +181,7 @@ class Producer(ReportsWrongTypes):
 
     @url.setter
     def url(self, url: str) -> None:
-        self._change_url(url)
+        self._change_url(self._resolve_url(url, "ledger"))
 
     def _change_url(self, url: str) -> None:
         if url == self._url and (self._ledger is not None or self._ledger_pins):
@@ -248,6 +248,15 @@ class Producer(ReportsWrongTypes):
         if migrations and migrations[0].version == 1:
             self._report_new_ledger(progress)
         return [migration.label for migration in migrations]
+
+    @staticmethod
+    def _resolve_url(value: str, name: str) -> str:
+        """Replace a reference with the URL that it contains. A plain URL needs no import of the webhook package."""
+        if not str(value).startswith(("env:", "file:")):
+            return value
+        from redrive.webhooks.secrets import resolve_setting
+
+        return resolve_setting(value, name)
 
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         """Report the settings that a new ledger lacks, in an application that has such settings."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Literal, NoReturn
 
 from redrive.domain.text import as_utf8
-from redrive.errors import InvalidInput, RedriveError
+from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.process.unix import IS_UNIX
 
 MAX_SECRET_BYTES = 16_384
@@ -135,6 +135,17 @@ def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
     if len(value) > MAX_SECRET_BYTES:
         raise _unavailable_error(ref, f"is longer than {MAX_SECRET_BYTES} bytes")
     return Secret(value)
+
+
+def resolve_setting(value: str, name: str) -> str:
+    """Return a setting's value, or the text that it refers to. Raises :class:`ConfigError` if that is unavailable."""
+    if not looks_like_ref(value):
+        return value
+    try:
+        return resolve(parse_ref(value, name)).reveal().decode(errors="replace")
+    except (InvalidInput, SecretUnavailable) as error:
+        hint = error.hint or f"provide {value} to this process, or change the {name} setting"
+        raise ConfigError(f"{name}: {error.message}", param=name, hint=hint) from None
 
 
 def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> bytes:

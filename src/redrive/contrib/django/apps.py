@@ -134,7 +134,7 @@ def _retention_of_workers() -> RetentionRules | None:
     """Return the periods that ``manage.py redrive worker`` would use, which also reads ``redrive.toml``."""
     from redrive.config.settings import load
 
-    configured = load()
+    configured = load(resolve=())
     if configured.is_set("retention"):
         return configured.retention
     return app.retention if app.has_explicit_retention else configured.default_retention or app.retention
