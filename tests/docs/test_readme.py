@@ -14,11 +14,16 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import psycopg
 import pytest
+import redis
 import urllib3
 from tests.support.cli_rig import until
+from tests.support.hosts import HOSTS, PASSWORD, imitate
 from tests.support.pages import ROOT
 from tests.support.walkthrough import first_missing_line
+
+from redrive.testing import SandboxReceiver
 
 README = (ROOT / "README.md").read_text("utf-8")
 TUTORIAL = (ROOT / "docs/start/tutorial.md").read_text("utf-8")
@@ -139,13 +144,59 @@ def test_readme_runs_from_top_to_bottom(reader: Reader, install: bool) -> None:
     reader.enter("redrive check")
 
 
+def hosted_readme(ledger: str, receiver: SandboxReceiver) -> str:
+    """Return the README for a host: its data is in PostgreSQL, and its endpoint and secret are the receiver's."""
+    page = README
+    for local, hosted in {
+        "sqlite:///redrive.db": ledger,
+        "sqlite:///notes.db": "env:DATABASE_URL",
+        "python notes.py\n": "",
+        "https://crm.acme.example/hooks": f"{receiver.url} --allow-http",
+        "--generate-secret crm.secret": "--secret env:CRM_SECRET",
+    }.items():
+        assert local in page
+        page = page.replace(local, hosted)
+    return page
+
+
 @pytest.mark.slow
-def test_readme_runs_on_postgres_with_only_the_url_changed(reader: Reader, database: str) -> None:
-    reader.environ["REDRIVE_LEDGER"] = database
-    reader.follow(README.replace("sqlite:///redrive.db", database))
-    assert reader.invoices() == [["1"], ["2", "3"], []]
-    assert reader.notes() == [2, 3]
-    assert [path.name for path in reader.folder.glob("*.db")] == ["notes.db"]
+@pytest.mark.postgres
+@pytest.mark.full_except("supabase")  # the stage `lowest` runs "heroku"
+@pytest.mark.promise("postgres-hosted")
+@pytest.mark.parametrize("name", HOSTS)
+def test_readme_runs_on_host(reader: Reader, name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    profile = HOSTS[name]
+    host = reader.stack.enter_context(imitate(profile, tmp_path_factory.mktemp("host")))
+    receiver = reader.stack.enter_context(closing(SandboxReceiver()))
+    shop = reader.stack.enter_context(psycopg.connect(host.database.url(), password=PASSWORD, autocommit=True))
+    shop.execute("""
+        CREATE TABLE note (id int PRIMARY KEY, tenant text, created_at timestamptz, legal_hold boolean);
+        INSERT INTO note
+        VALUES (1, 'acme', '2020-01-01', false), (2, 'acme', '2020-01-01', true), (3, 'acme', now(), false)""")
+    reader.environ |= {
+        **host.environ,
+        "CRM_SECRET": receiver.secret,
+        "REDRIVE_ALLOWED_PRIVATE": "127.0.0.1/32",
+        "REDRIVE_ALLOWED_PORTS": str(receiver.port),
+        "REDRIVE_ALLOW_HTTP": "true",
+    }
+
+    reader.follow(hosted_readme(host.environ["REDRIVE_LEDGER"], receiver))
+    reader.enter("redrive worker --until-idle")
+
+    assert reader.invoices() == [["1"], ["2", "3"], [], []]
+    assert shop.execute("SELECT id FROM note ORDER BY id").fetchall() == [(2,), (3,)]
+    assert [(request.signed, json.loads(request.body)) for request in receiver.requests] == [(True, {"order": 1})]
+    assert not list(reader.folder.glob("*.db"))
+    assert (reader.folder / "__pycache__").exists() != profile.is_read_only
+    assert PASSWORD not in f"{reader.transcript} {(reader.folder / 'redrive.toml').read_text()}"
+    for role in profile.api_roles:
+        assert host.tables_open_to(role) == ["note"]
+    host.database.server.set("fsync", "on")
+    reader.enter("redrive check")
+    if host.redis:  # workers would also finish without their broker
+        with redis.Redis.from_url(host.redis.url) as client:
+            assert {"cmdstat_blpop", "cmdstat_llen"} & client.info("commandstats").keys()
 
 
 @pytest.mark.slow

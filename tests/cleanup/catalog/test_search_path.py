@@ -46,11 +46,6 @@ def test_search_path_is_parsed_as_postgresql_does(swept_postgres: Swept) -> None
             assert [schema.name for schema in SchemaCatalog(db).search_path] == expected
 
 
-def test_plain_table_name_is_swept_with_a_misquoted_user_placeholder(supabase: Swept) -> None:
-    supabase.sweep(notes=ARCHIVED)
-    assert supabase.notes() == [1]
-
-
 def test_missing_tenant_schema_after_the_placeholder_is_still_refused(supabase: Swept) -> None:
     set_path(supabase, r'"\$user", acme, public')
     (finding,) = supabase.findings(notes=ARCHIVED)

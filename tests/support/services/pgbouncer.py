@@ -46,7 +46,14 @@ class PgBouncer:
         atexit.register(self.close)
 
     @classmethod
-    def start(cls, server: PostgresServer, *, pool_size: int = 20, settings: Mapping[str, str] | None = None) -> Self:
+    def start(
+        cls,
+        server: PostgresServer,
+        *,
+        pool_size: int = 20,
+        settings: Mapping[str, str] | None = None,
+        login: str = "user=postgres",
+    ) -> Self:
         """Start a pooler with ``pool_size`` server connections per database. Raises `Missing`, `ServiceFailed`.
 
         ``ignore_startup_parameters`` stays empty, pgbouncer's default: a client that sends ``options`` or a
@@ -56,7 +63,7 @@ class PgBouncer:
         try:
             for attempt in range(1, PORTS_TRIED + 1):
                 pooler.port = free_port()
-                pooler._configure(server.port, pool_size, settings or {})
+                pooler._configure(server.port, pool_size, settings or {}, login)
                 try:
                     pooler.start_again()
                     break
@@ -72,7 +79,7 @@ class PgBouncer:
     def _file(self) -> Path:
         return self.home / "pgbouncer.ini"
 
-    def _configure(self, server_port: int, pool_size: int, settings: Mapping[str, str]) -> None:
+    def _configure(self, server_port: int, pool_size: int, settings: Mapping[str, str], login: str) -> None:
         values = {
             "listen_addr": "127.0.0.1",
             "listen_port": str(self.port),
@@ -86,7 +93,7 @@ class PgBouncer:
             # By default a server that was away is not tried again for 15 seconds.
             "server_login_retry": "0.2",
         } | dict(settings)
-        lines = ["[databases]", f"* = host=127.0.0.1 port={server_port} user=postgres", "[pgbouncer]"]
+        lines = ["[databases]", f"* = host=127.0.0.1 port={server_port} {login}", "[pgbouncer]"]
         lines += [f"{name} = {value}" for name, value in values.items()]
         self._file.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
