@@ -17,12 +17,26 @@ import zipfile
 from collections.abc import Iterable
 from pathlib import Path
 
+from packaging.requirements import Requirement
 from tree import ROOT, clean_environ, is_generated
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 UV = str(ROOT / "tools/uv")
 LOCK = (ROOT / "tools/constraints.txt").as_uri()  # uv would split a path at its spaces
 BASELINE = "35eea32"  # the last released commit before modules were moved
+HOST_TEST = "docs/test_readme.py::test_readme_runs_on_host[heroku]"
+TEST_BY_EXTRA = {
+    **dict.fromkeys(("console", "postgres", "redis"), HOST_TEST),
+    **dict.fromkeys(("bullmq", "rabbitmq", "sqs"), "queues/test_adapters.py"),
+    "asyncio": "producer/test_enqueue_transactions.py",
+    "celery": "contrib/celery/test_original_message.py::test_json_task_can_be_corrected",
+    "otel": "app/test_tracing.py",
+    "reload": "runtime/test_worker_options.py::test_reload_shuts_down_gracefully_and_survives_a_syntax_error[worker]",
+    "reports": "simulation/test_command.py::test_simulation_html_report_is_self_contained_and_escapes_text",
+    "sentry": "contrib/test_sentry.py",
+    "tasks": "tasks/test_type_tags.py",
+}
+EXTRAS_TEST_TOOLS = ("flask", "flask-cors", "httpx", "moto", "opentelemetry-sdk")
 IMPORT_ALL = """
 import importlib, django.conf
 django.conf.settings.configure(INSTALLED_APPS=["redrive.receiver.django"])
@@ -32,11 +46,11 @@ for name in {modules}:
 """
 
 
-def run(command: list[str], cwd: Path) -> str:
+def run(command: list[str], cwd: Path, timeout_s: float = 300) -> str:
     """Run and return the output; leave with all of it when the command fails."""
     process = subprocess.run(
         command, cwd=cwd, env=clean_environ(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        timeout=300, check=False,
+        timeout=timeout_s, check=False,
     )  # fmt: skip
     if process.returncode != 0:
         command_line = " ".join([Path(command[0]).name, *command[1:]])
@@ -135,12 +149,28 @@ def check_locked(wheel: Path, venv: Path) -> None:
     print("wheel: a program written for 0.3.0 passes mypy", flush=True)
 
 
-def check_lowest(wheel: Path, venv: Path) -> None:
-    """Check the wheel with the lowest allowed version of each direct dependency, extras included."""
-    lowest = ["--resolution", "lowest-direct", "--all-extras", "--requirements", str(ROOT / "pyproject.toml")]
-    install(venv, *lowest, str(wheel), locked=False)
+def lowest_pins() -> list[str]:
+    """Pin each dependency, extras included, to its lower bound. A resolver would skip a bound that it cannot meet."""
+    pins = []
+    for group in (PROJECT["dependencies"], *PROJECT["optional-dependencies"].values()):
+        for text in group:
+            if not any(clause.operator == ">=" for clause in Requirement(text).specifier):
+                raise SystemExit(f"wheel: give {text} a lower bound in pyproject.toml")
+            pins.append(text.replace(">=", "==", 1))
+    return pins
+
+
+def check_lowest(wheel: Path, venv: Path, *, every_extra: bool) -> None:
+    """Check the wheel with each direct dependency at its lower bound, and their own dependencies at the newest."""
+    if untested := PROJECT["optional-dependencies"].keys() - TEST_BY_EXTRA.keys():
+        raise SystemExit(f"wheel: add a test of the extra {min(untested)} to TEST_BY_EXTRA in tools/check_wheel.py")
+    install(venv, *lowest_pins(), str(wheel), locked=False)
     smoke_test(venv, "lowest dependencies")
     check_imports(venv)
+    install(venv, *lowest_pins(), "hypothesis", "psutil", *(EXTRAS_TEST_TOOLS if every_extra else ()), locked=False)
+    tests = sorted(f"tests/{test}" for test in (set(TEST_BY_EXTRA.values()) if every_extra else [HOST_TEST]))
+    options = ["-q", "-p", "no:cacheprovider", "-o", "filterwarnings="]  # old libraries make deprecated calls
+    print(run([str(venv / "bin/python"), "-m", "pytest", *options, *tests], ROOT, timeout_s=1800), flush=True)
 
 
 def check_git(venv: Path) -> None:
@@ -155,12 +185,16 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--python", type=Path, default=Path(sys.executable), help="interpreter to install for")
     parser.add_argument("--lowest", action="store_true", help="use the lowest allowed dependencies, not the lock")
+    parser.add_argument("--every-extra", action="store_true", help="with --lowest, run tests of every extra")
     parser.add_argument("--git", action="store_true", help="also install the current commit from a git URL")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="redrive-wheel-") as scratch:
         wheel, venv = build(Path(scratch)), Path(scratch, "venv")
         make_venv(options.python.absolute(), venv)
-        (check_lowest if options.lowest else check_locked)(wheel, venv)
+        if options.lowest:
+            check_lowest(wheel, venv, every_extra=options.every_extra)
+        else:
+            check_locked(wheel, venv)
         if options.git:
             make_venv(options.python.absolute(), venv)
             check_git(venv)

@@ -110,6 +110,7 @@ def main() -> None:
         assert "--event-id" in cli("publish", "--help")
         cli("destination", "add", code=2)
         cli("init")
+        cli("show", code=2)  # some pairs of typer and click pass None for a missing argument
         cli("check")
         cli("simulate", "sweep")
         run_job()
