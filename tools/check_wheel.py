@@ -36,7 +36,7 @@ TEST_BY_EXTRA = {
     "sentry": "contrib/test_sentry.py",
     "tasks": "tasks/test_type_tags.py",
 }
-EXTRAS_TEST_TOOLS = ("flask", "flask-cors", "httpx", "moto", "opentelemetry-sdk")
+EXTRAS_TEST_TOOLS = ("asyncpg", "flask", "flask-cors", "httpx", "moto", "opentelemetry-sdk")
 IMPORT_ALL = """
 import importlib, django.conf
 django.conf.settings.configure(INSTALLED_APPS=["redrive.receiver.django"])

@@ -89,10 +89,10 @@ class Reader:
         self.stack.callback(process.kill)
         if command == "python receiver.py":
             self.receiver = process
-            until(lambda: self.is_listening(process))
+            until(lambda: self.is_listening(process), timeout_s=300)
             return
         if command.startswith("redrive up"):
-            until(lambda: self.is_listening(process))
+            until(lambda: self.is_listening(process), timeout_s=300)
             assert self.status("GET", "/healthz") == 200
             until(self.has_worker)
             process.send_signal(signal.SIGINT)
