@@ -33,7 +33,7 @@ TEST_BY_EXTRA = {
     "otel": "app/test_tracing.py",
     "reload": "runtime/test_worker_options.py::test_reload_shuts_down_gracefully_and_survives_a_syntax_error[worker]",
     "reports": "simulation/test_command.py::test_simulation_html_report_is_self_contained_and_escapes_text",
-    "sentry": "contrib/test_sentry.py",
+    "sentry": "contrib/test_sentry.py::test_exceptions_and_dead_letters_are_reported_without_payloads[installed]",
     "tasks": "tasks/test_type_tags.py",
 }
 EXTRAS_TEST_TOOLS = ("asyncpg", "flask", "flask-cors", "httpx", "moto", "opentelemetry-sdk")

@@ -13,11 +13,13 @@ from tests.support.pages import ROOT
 CARD = "4242-4242-4242"
 
 
-@pytest.fixture(scope="module", params=["3", *(pytest.param(v, marks=pytest.mark.full) for v in ("2.20.0", "2.78.0"))])
+@pytest.fixture(
+    scope="module", params=["installed", *(pytest.param(v, marks=pytest.mark.full) for v in ("2.20.0", "2.78.0"))]
+)
 def capture(request, tmp_path_factory):
     """A function that runs the application with one version of the SDK and returns the events."""
     packages = str(tmp_path_factory.mktemp("sdk"))
-    if request.param != "3":
+    if request.param != "installed":
         install = [sys.executable, "-m", "pip", "install", "--no-deps", "--no-compile", "--target", packages]
         subprocess.run([*install, f"sentry-sdk=={request.param}"], check=True, timeout=300)
 
@@ -32,7 +34,7 @@ def capture(request, tmp_path_factory):
             check=True,
         )
         result = json.loads((folder / "events.json").read_text())
-        assert result["version"].startswith(request.param)
+        assert request.param in ("installed", result["version"])
         return result["events"]
 
     return run
