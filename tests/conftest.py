@@ -156,7 +156,10 @@ def postgres() -> Iterator[PostgresServer]:
     folder = fast_temp_dir() / f"redrive-pg-{os.getpid()}-{os.urandom(3).hex()}"
     # Tests count page reads, which rise at random if an automatic ANALYZE's snapshot keeps dead index entries alive.
     settings = {"autovacuum_naptime": "20d"}
-    with PostgresServer.start(folder, durable=False, settings=settings) as server, pytest.MonkeyPatch.context() as patch:
+    with (
+        PostgresServer.start(folder, durable=False, settings=settings) as server,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         # Closing an application that ran a worker waits for its LISTEN thread's next poll.
         patch.setattr("redrive.ledger.postgres.listen._POLL_S", 0.03)
         yield server

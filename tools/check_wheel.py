@@ -30,13 +30,24 @@ TEST_BY_EXTRA = {
     **dict.fromkeys(("bullmq", "rabbitmq", "sqs"), "queues/test_adapters.py"),
     "asyncio": "producer/test_enqueue_transactions.py",
     "celery": "contrib/celery/test_original_message.py::test_json_task_can_be_corrected",
+    "flask": "contrib/flask/test_blueprints.py",
     "otel": "app/test_tracing.py",
     "reload": "runtime/test_worker_options.py::test_reload_shuts_down_gracefully_and_survives_a_syntax_error[worker]",
     "reports": "simulation/test_command.py::test_simulation_html_report_is_self_contained_and_escapes_text",
     "sentry": "contrib/test_sentry.py::test_exceptions_and_dead_letters_are_reported_without_payloads[installed]",
     "tasks": "tasks/test_type_tags.py",
 }
-EXTRAS_TEST_TOOLS = ("asyncpg", "flask", "flask-cors", "httpx", "moto", "opentelemetry-sdk")
+EXTRAS_TEST_TOOLS = (
+    "asyncpg",
+    "flask-cors",
+    "flask-login",
+    "flask-migrate",
+    "flask-sqlalchemy",
+    "flask-wtf",
+    "httpx",
+    "moto",
+    "opentelemetry-sdk",
+)
 IMPORT_ALL = """
 import importlib, django.conf
 django.conf.settings.configure(INSTALLED_APPS=["redrive.receiver.django"])
