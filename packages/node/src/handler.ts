@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Webhook } from 'standardwebhooks'
 import type { HealthEvents, Job, JobFunctions, JobRequest } from './job.js'
-import { DelayedError, type Reply, replyToError, setupError } from './outcome.js'
+import { DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
 const BODY_TOO_LARGE = setupError(413, 'BodyTooLarge', "the request exceeds the handler's maxBodyBytes. Raise it")
@@ -48,7 +48,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     try {
       const run = functions.get(job.type)
       // This error is retried, because a newer instance may know the type during a rolling deploy.
-      if (!run) throw new Error(`unknown job type ${job.type}. Add it to the jobs of createHandler`)
+      if (!run) throw new UnknownJobTypeError(`unknown job type ${job.type}. Add it to the jobs of createHandler`)
       await run(job)
       return { status: 204 }
     } catch (error) {

@@ -21,6 +21,10 @@ export class DelayedError extends Error {
 
 export class AlreadyRunningError extends DelayedError {}
 
+export class UnknownJobTypeError extends Error {
+  override name = 'UnknownJobTypeError'
+}
+
 interface ErrorReport {
   name: string
   message: string
@@ -50,10 +54,10 @@ export function replyToError(thrown: unknown): Reply {
 
 function describe(thrown: unknown): ErrorReport {
   try {
-    const { name, message, stack } = Object(thrown) as Record<string, unknown>
+    const { message, stack } = Object(thrown) as Record<string, unknown>
     const fullMessage = String(message ?? thrown)
     const report: ErrorReport = {
-      name: truncate(typeof name === 'string' && name ? name : 'Error', MAX_NAME_BYTES),
+      name: truncate(errorName(thrown), MAX_NAME_BYTES),
       message: truncate(fullMessage, MAX_MESSAGE_BYTES),
     }
     if (typeof stack === 'string') {
@@ -64,6 +68,16 @@ function describe(thrown: unknown): ErrorReport {
   } catch {
     return { name: 'Error', message: 'the job threw a value that cannot be converted to a string' }
   }
+}
+
+/** Return the name by which redrive groups an error. A driver's stack may have none of the application's frames. */
+function errorName(thrown: unknown): string {
+  const { name, code, severity } = Object(thrown) as Record<string, unknown>
+  const ownName = typeof name === 'string' && name ? name : 'Error'
+  // A subclass inherits the name 'Error', and pg names its errors 'error'.
+  const className = thrown instanceof Error && /^error$/i.test(ownName) ? thrown.constructor.name || ownName : ownName
+  const hasSqlState = typeof severity === 'string' && typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code)
+  return hasSqlState ? `${className}.${code}` : className
 }
 
 function truncate(text: string, bytes: number): string {

@@ -103,7 +103,7 @@ export class Publisher<Events = Record<string, unknown>> {
         : ['payload => ?::json', JSON.stringify(data ?? null)],
       ['tenant => ?', requireTenant(tenant)],
       ['event_id => ?::json', encodeKey(key)],
-      ['delay => ?::interval', typeof delay === 'number' ? `${Math.ceil(delay) / 1000} seconds` : delay],
+      ['delay => ?::interval', encodeDelay(delay)],
       ['at => ?::timestamptz', at?.toISOString()],
       ['version => ?::integer', version?.toString()],
       ['sequence => ?', sequence],
@@ -149,6 +149,13 @@ export class Publisher<Events = Record<string, unknown>> {
 function requireTenant(tenant: unknown): string {
   if (typeof tenant === 'string' && tenant) return tenant
   throw new TypeError("tenant must be a non-empty string. Pass 'default' if your application has no tenants")
+}
+
+// PostgreSQL would read '5000' as seconds, and '5:00' as hours.
+function encodeDelay(delay: PublishOptions['delay']): string | undefined {
+  if (typeof delay === 'number') return `${Math.ceil(delay) / 1000} seconds`
+  if (typeof delay !== 'string' || /[a-z]|:.*:/i.test(delay)) return delay
+  throw new TypeError(`delay '${delay}' has no unit. Pass a number of milliseconds, or a string such as '5 seconds'`)
 }
 
 // JSON.stringify alone would turn undefined and NaN into null, and so give different jobs the same key.

@@ -2,10 +2,11 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once as nextEvent } from 'node:events'
 import { after, describe, test } from 'node:test'
-import { type Connection, DelayedError, type Job, once, PermanentError, Publisher } from '@redrive/node'
+import { type Connection, createHandler, DelayedError, type Job, once, PermanentError, Publisher } from '@redrive/node'
 import pg from 'pg'
 import postgres from 'postgres'
 import postgres3 from 'postgres3'
+import { Webhook } from 'standardwebhooks'
 
 const { DATABASE_URL = '', POOLER_URL = '' } = process.env
 const admin = new pg.Pool({ connectionString: DATABASE_URL, allowExitOnIdle: true })
@@ -58,6 +59,21 @@ for (const [name, pool] of Object.entries(pools)) {
       }
       const elsewhere = new Publisher({ schema: 'queue', environment: 'elsewhere' })
       await assert.rejects(elsewhere.publish(pool, 'job', {}, newKey()), { code: 'RD002' })
+    })
+
+    test('SQL errors are named by class and SQLSTATE', async () => {
+      const [secret, now] = [`whsec_${'a'.repeat(32)}`, new Date()]
+      const { fetch } = createHandler({ secret, jobs: { job: ({ data }) => execute(pool, String(data)) }, onError() {} })
+      for (const [data, code] of [['SELECT missing', '42703'], ['TABLE missing', '42P01']]) {
+        const body = JSON.stringify({ type: 'job', data })
+        const headers = {
+          'webhook-id': 'id',
+          'webhook-timestamp': String(Math.floor(now.getTime() / 1000)),
+          'webhook-signature': new Webhook(secret).sign('id', now, body),
+        }
+        const response = await fetch(new Request('http://127.0.0.1/', { method: 'POST', headers, body }))
+        assert.equal(JSON.parse(await response.text()).error.name, `${'begin' in pool ? 'Postgres' : 'Database'}Error.${code}`)
+      }
     })
 
     test('publish and cancel follow the transaction', async () => {
@@ -141,6 +157,12 @@ test("a webhook reaches only its tenant's destinations, and an unsent job warns"
   const emitted = nextEvent(process, 'warning')
   const { warning } = await webhooks.publish(admin, 'job', {}, newKey())
   assert.equal((await emitted)[0].message, warning)
+})
+
+test('a delay without a unit is refused', async () => {
+  for (const delay of ['5000', ' 1.5 ', '5:00', '']) {
+    await assert.rejects(jobs.publish(admin, 'job', {}, { ...newKey(), delay }), TypeError)
+  }
 })
 
 test('missing tenants, incomplete keys and unknown options are refused', async () => {

@@ -81,8 +81,15 @@ describe('handler', () => {
   test('an unknown type is retried', async () => {
     for (const type of ['unknown', 'constructor', 'toString', '__proto__']) {
       const { outcome, error } = await send('fetch', { type })
-      assert.deepEqual([outcome, error.message.includes(type)], ['error', true])
+      assert.deepEqual([outcome, error.name, error.message.includes(type)], ['error', 'UnknownJobTypeError', true])
     }
+  })
+
+  test('an error without a name of its own is named after its class', async () => {
+    class MailError extends Error {
+      code = 'EPIPE'
+    }
+    assert.equal((await fail(new MailError())).error.name, 'MailError')
   })
 
   test('any thrown value is reported', async () => {
