@@ -283,7 +283,10 @@ def test_heartbeat_extends_only_the_newest_fencing_token_of_a_delivery() -> None
 
 
 @pytest.mark.promise("deferred-nothing-started", "worker-drain")
-def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drains: list[Any]) -> None:
+def test_stop_finishes_running_attempts_and_claims_no_more(
+    tmp_path: Path, drains: list[Any], caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "redrive.worker")
     started_payloads: list[int] = []
     with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
@@ -301,6 +304,7 @@ def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drain
 
         asyncio.run(main())
         assert len(started_payloads) == 2
+        assert caplog.text.count(" s for 2 running") == 1
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", 2)]
         assert query(app, "SELECT sum(fence) FROM delivery_state") == [(2,)]
         assert app.operations.status().workers == ()

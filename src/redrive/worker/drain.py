@@ -10,6 +10,7 @@ from typing import Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.ports import ClaimResult
+from redrive.domain.text import plural
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.heartbeat import lease_clock
 from redrive.worker.slots import Slots
@@ -45,6 +46,9 @@ async def drain(
                     slots.requeue(await leftover())
         elif claim.done() and claim.exception() is None:
             slots.requeue(claim.result().leases)
+    if slots.running:
+        remaining_s = max(0.0, drain_deadline - loop.time())
+        _log.info("waiting up to %.0f s for %s to finish", remaining_s, plural(len(slots.running), "running attempt"))
     # Stop waiting once no attempt is running, other than those that timed out at least drain_s ago.
     while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
         slots.freed.clear()
