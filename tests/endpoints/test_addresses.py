@@ -121,6 +121,7 @@ def test_refusal_equals_that_of_any_private_address(saas):
     as_internal = refusal(saas.acme.create, saas.hooks.url("/"))
     saas.app.endpoint_address_policy = replace(saas.app.address_policy, allowed_private=())
     assert refusal(saas.acme.create, saas.hooks.url("/")) == as_internal
+    assert "internal destination" in as_internal[1]
 
 
 @on_sqlite

@@ -122,7 +122,11 @@ class EndpointAddresses:
 
 
 def _not_public_error(target: ParsedUrl) -> ForbiddenAddress:
-    hint = "to allow a private network, add it to the endpoint_allowed_private setting"
+    # One hint covers both causes, so that a customer cannot discover where internal destinations are.
+    hint = (
+        "a private address must be in endpoint_allowed_private; even in a listed network, "
+        "the address and port of an internal destination are refused, so use another address or port"
+    )
     return ForbiddenAddress(f"{target.host} is not a public address", param="url", hint=hint)
 
 
