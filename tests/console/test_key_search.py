@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 
 STRINGS = ("welcome:917", "customer:5", "tenant:7:welcome", "mail  dead 7", "evt_1Nx4", "ann@example.com", "/")
 KEYS = {"welcome/917": ("welcome", 917), "1001": 1001, '["receipt",1001]': ("receipt", 1001), '["a", "b"]': ("a", "b")}
+KEYS |= {"['b', 3]": ("b", 3), r"""[ 'o\'b', "o'c", '"', true ]""": ("o'b", "o'c", '"', True)}
 
 
 @pytest.fixture

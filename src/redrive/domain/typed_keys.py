@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
+from typing import Final
 
 from redrive.domain.identity import Key, encode_key, key_text, look_alikes
 from redrive.errors import InvalidInput
 
+_STRING: Final = re.compile(r""""(?:[^"\\]|\\.)*"?|'((?:[^'\\]|\\.)*)'?""")
+
 
 def candidate_keys(text: str) -> list[Key]:
-    """Return the text as a string, as a number or UUID, and as the parts of ``a/1`` or ``["a", 1]``."""
+    """Return the text as a string, as a number or UUID, and as the parts of ``a/1``, ``["a", 1]`` or ``['a', 1]``."""
     keys: list[Key] = [text, *look_alikes(text)]
     if parts := _json_parts(text):
         keys.append(parts)
@@ -27,9 +31,13 @@ def stored_text(text: str) -> str:
 
 def _json_parts(text: str) -> Key:
     with suppress(ValueError, RecursionError):
-        if text.startswith("[") and _is_valid(parts := tuple(json.loads(text))):
+        if text.startswith("[") and _is_valid(parts := tuple(json.loads(_STRING.sub(_double_quoted, text)))):
             return parts
     return None
+
+
+def _double_quoted(string: re.Match[str]) -> str:
+    return string[0] if string[1] is None else json.dumps(re.sub(r"\\(.)", r"\1", string[1]))
 
 
 def _is_valid(key: Key) -> bool:
