@@ -283,10 +283,7 @@ def test_heartbeat_extends_only_the_newest_fencing_token_of_a_delivery() -> None
 
 
 @pytest.mark.promise("deferred-nothing-started", "worker-drain")
-def test_stop_finishes_running_attempts_and_claims_no_more(
-    tmp_path: Path, drains: list[Any], caplog: pytest.LogCaptureFixture
-) -> None:
-    caplog.set_level("INFO", "redrive.worker")
+def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drains: list[Any]) -> None:
     started_payloads: list[int] = []
     with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
@@ -304,7 +301,6 @@ def test_stop_finishes_running_attempts_and_claims_no_more(
 
         asyncio.run(main())
         assert len(started_payloads) == 2
-        assert caplog.text.count(" s for 2 running") == 1
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", 2)]
         assert query(app, "SELECT sum(fence) FROM delivery_state") == [(2,)]
         assert app.operations.status().workers == ()
@@ -537,3 +533,24 @@ def test_cancelling_the_worker_task_records_no_outcome_for_running_jobs(tmp_path
         release.set()
         assert attempt_outcomes(app, enqueued.delivery_id) == []
         assert show_delivery(app, enqueued.delivery_id).disposition == "leased"
+
+
+def test_long_drain_logs_the_attempts_that_it_waits_for(tmp_path: Path, monkeypatch, caplog) -> None:
+    monkeypatch.setattr("redrive.worker.drain._QUIET_WAIT_S", 0)
+    started: list[int] = []
+    with make_app(tmp_path) as app:
+
+        @app.handler("job")
+        async def job(context: Context, payload: Any) -> None:
+            started.append(payload)
+            await until(lambda: "waiting up to" in caplog.text)
+
+        async def main() -> None:
+            async with running_worker(app) as stop:
+                await until(lambda: len(started) == 2)
+                stop.set()
+
+        enqueue_jobs(app, 2)
+        asyncio.run(main())
+    (record,) = [record for record in caplog.records if "waiting up to" in record.message]
+    assert (record.levelname, "2 running" in record.message) == ("WARNING", True)

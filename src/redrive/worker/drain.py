@@ -17,6 +17,8 @@ from redrive.worker.slots import Slots
 
 FINAL_FLUSH_TIMEOUT_S: Final = 1.0
 """Seconds allowed after the drain timeout for recording outcomes."""
+_QUIET_WAIT_S: Final = 5.0
+"""Seconds after which a drain logs the attempts that it waits for."""
 _log = logging.getLogger("redrive.worker")
 
 
@@ -46,15 +48,14 @@ async def drain(
                     slots.requeue(await leftover())
         elif claim.done() and claim.exception() is None:
             slots.requeue(claim.result().leases)
-    if slots.running:
-        remaining_s = max(0.0, drain_deadline - loop.time())
-        _log.info("waiting up to %.0f s for %s to finish", remaining_s, plural(len(slots.running), "running attempt"))
+    notice = loop.call_later(_QUIET_WAIT_S, lambda: _log_wait(slots, drain_deadline - loop.time()))
     # Stop waiting once no attempt is running, other than those that timed out at least drain_s ago.
     while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
         slots.freed.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(drain_deadline):
                 await slots.freed.wait()
+    notice.cancel()
     if slots.running:
         _log.warning(
             "%d attempts exceeded the drain timeout; their leases will expire. To let them finish, raise --drain",
@@ -69,3 +70,10 @@ async def drain(
         flush_task.cancel()
     if closer.backlog:
         _log.error("%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog)
+
+
+def _log_wait(slots: Slots, remaining_s: float) -> None:
+    if slots.running and remaining_s > 0:
+        _log.warning(
+            "stopping: waiting up to %.0f s for %s", remaining_s, plural(len(slots.running), "running attempt")
+        )
