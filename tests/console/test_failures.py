@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.cli_rig import ok
 from tests.support.console_forms import form, link, page_text, press, visible
 from tests.support.console_rig import BUSY, HOUR, OK, SECOND, ConsoleRig, console_rig
 from tests.support.failing_jobs import ACME, BUG, enqueue, wait, work
@@ -15,8 +16,12 @@ from tests.support.wording import mentions
 
 from redrive import Policy
 from redrive.domain.actor import Role
+from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.insight.failures import snapshot
 from redrive.insight.failures.survey import ScanLimits
+from redrive.recovery.preview import Selection
+from redrive.webhooks.service_options import parse_services
+from redrive.webhooks.services import DeclaredServices
 from redrive.webhooks.settings import DestinationSettings
 
 pytestmark = pytest.mark.slow
@@ -70,6 +75,35 @@ def test_overview_names_a_handler_bug_an_outage_and_a_stuck_tenant(rig: ConsoleR
     }.items():
         assert subjects(ops.get("/failures", params={"search": search}).text) == [expected], search
     assert ops.get("/failures?state=broken").status_code == 422
+
+
+def test_overview_counts_dead_letters_until_they_are_acknowledged(url: str) -> None:
+    with console_rig(url) as rig:
+        outage(rig, "crm")
+        for handler in ("mail", "job"):
+            work(rig, BUG, 1, handler=handler, policy=Policy(max_attempts=1))
+        ops = rig.browser()
+        before = visible(ops.get("/").text)
+        dead = next(group.example for group in rig.app.failures.list().groups if group.dead)
+        rig.app.dead_letters.acknowledge(Selection(deliveries=(dead,)), reason="known")
+        after = visible(ops.get("/").text)
+    assert ("3 failures need" in before, before.count("not retrying")) == (True, 0)
+    assert ("2 failures need" in after, after.count("not retrying")) == (True, 1)
+
+
+def test_timed_out_job_shows_its_timeout_and_the_setting(rig: ConsoleRig) -> None:
+    url = "https://example.com/jobs"
+    rig.app.destinations.add("jobs", DestinationSettings(url, event_types=("jobs.**",)), internal=True)
+    rig.publish(1, "shop", "jobs.slow")
+    rig.work(Outcome(OutcomeKind.UNKNOWN, Category.TIMEOUT_SENT), handlers=("http/jobs.slow",))
+    (group,) = rig.app.failures.list().groups
+    assert mentions(group.message, "still be running", "15s", "--first-byte-timeout")
+    table = {"url": url, "secret": "env:JOBS_SECRET", "job_types": "jobs.**", "types": {"jobs.*": {"timeout": 7}}}
+    DeclaredServices(rig.app.ledger, parse_services({"jobs": table}), rig.app.address_policy).apply()
+    shown = ok("failures", group.id, "--ledger", rig.desk.url, "--environment", "test").out
+    for text in (shown, visible(rig.browser().get("/failures").text)):
+        assert mentions(text, "now 7s", '[services.jobs.types."jobs.slow"]')
+    assert "7s" not in rig.app.failures.get(group.id, tenant="shop").message
 
 
 def test_recover_is_prominent_when_the_destination_is_back_and_takes_two_clicks(rig: ConsoleRig) -> None:

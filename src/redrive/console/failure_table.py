@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
@@ -28,6 +28,7 @@ _BADGES: Final = {
     FailureState.INACTIVE: Badge("off", "off", FailureState.INACTIVE.label),
     FailureState.RETRYING: Badge("retry", "off", "retrying"),
 }
+_UNACKNOWLEDGED_BADGE: Final = Badge("dead", "bad", "unacknowledged")
 _CHECK_HINTS: Final[Mapping[str, str]] = {
     Category.CREDENTIAL_REFUSED: "’s credentials and signing secret",
     Category.DNS: "’s hostname",
@@ -123,11 +124,21 @@ def _recovery_note(group: FailureGroup) -> str:
     return f"The destination is back: {'a test' if group.tested_at else 'a delivery'} succeeded"
 
 
-def build_table(visit: UserContext, report: FailureReport, groups: Sequence[FailureGroup], total: int) -> FailureTable:
-    """Build a short table from the most urgent of ``total`` groups."""
-    listed = [group for group in groups if group.state is not FailureState.RETRYING][:_MAX_ROWS]
-    folded = [group for group in groups if group.state is FailureState.RETRYING][:_MAX_ROWS]
+def build_table(
+    visit: UserContext,
+    report: FailureReport,
+    groups: Sequence[FailureGroup],
+    total: int,
+    unacknowledged: Collection[str] = (),
+) -> FailureTable:
+    """Build a short table from the most urgent of ``total`` groups, and highlight the ``unacknowledged`` IDs."""
+    transient = {group.id for group in groups if group.state is FailureState.RETRYING}.difference(unacknowledged)
+    listed = [group for group in groups if group.id not in transient][:_MAX_ROWS]
+    folded = [group for group in groups if group.id in transient][:_MAX_ROWS]
     rows, folded_rows = ([build_row(visit, group) for group in part] for part in (listed, folded))
+    for index, group in enumerate(listed):
+        if group.id in unacknowledged and group.state is not FailureState.RECOVERED:
+            rows[index] = rows[index]._replace(badge=_UNACKNOWLEDGED_BADGE)
     return FailureTable(report, rows, folded_rows, total - len(rows) - len(folded_rows))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
@@ -32,6 +32,7 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.insight.health.dead_work import find_unacknowledged
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
@@ -69,7 +70,11 @@ def show(visit: UserContext) -> Response:
     listed = list(filter(_is_listed, health.blockers))
     others = [blocker for blocker in without_failure_rows(listed, report) if blocker is not leading]
     unlisted = sum(total.blockers for total in health.totals if _is_listed(total)) - len(listed)
-    groups = sorted(report.groups, key=lambda group: not _is_failing_job(group))
+    unacknowledged = _unacknowledged_failures(visit, report)
+    groups = sorted(
+        report.groups,
+        key=lambda group: (not _is_failing_job(group), not (group.state.is_active or group.id in unacknowledged)),
+    )
     failures_first = _has_failing_jobs(summary) and any(map(_is_customer_endpoint, others))
     pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
@@ -86,8 +91,8 @@ def show(visit: UserContext) -> Response:
         leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
         blockers=build_rows(visit, others[:_MAX_BLOCKERS], summary.now_at),
         omitted_blockers=unlisted + len(others[_MAX_BLOCKERS:]),
-        headline=headline(visit, summary),
-        failures=build_table(visit, report, groups, report.total),
+        headline=headline(visit, summary, unacknowledged),
+        failures=build_table(visit, report, groups, report.total, unacknowledged),
         failures_first=failures_first,
         unapproved_count=count_unapproved(recent_replays, visit.now),
         throughput=throughput,
@@ -97,6 +102,12 @@ def show(visit: UserContext) -> Response:
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
     )
+
+
+def _unacknowledged_failures(visit: UserContext, report: FailureReport) -> set[str]:
+    """Return the IDs of the groups that need attention only because of unacknowledged dead letters."""
+    groups = [group for group in report.groups if group.dead and not group.state.is_active]
+    return visit.app.ledger.read_sync(lambda tx: find_unacknowledged(tx, visit.tenant, groups)) if groups else set()
 
 
 def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
@@ -205,7 +216,7 @@ def suggest_pause_reason(standing: DestinationSummary) -> str:
     )
 
 
-def headline(visit: UserContext, found: SystemSummary) -> Headline:
+def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collection[str] = ()) -> Headline:
     """Summarize the overall status."""
     now, due = found.now_at, found.due
     due_text = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
@@ -221,7 +232,7 @@ def headline(visit: UserContext, found: SystemSummary) -> Headline:
         )
         return Headline(row.badge.icon, row.badge.tone, row.title, f"{row.summary}.{affected}")
     if found.failures is not None and (found.failures.total or not found.failures.complete):
-        return _failures_headline(visit, found.failures)
+        return _failures_headline(visit, found.failures, unacknowledged)
     if found.cause is OverallStatus.WAITS:
         title = f"{due_text} {_verb_for_count(due.count)} due{oldest_text}"
         return Headline("wait", "warn", title, "The backlog is long, but it is moving.")
@@ -255,7 +266,7 @@ def format_backlog(one: DestinationSummary) -> str:
     return f"{plural(one.waits, 'delivery')} {_verb_for_count(one.waits)} waiting"
 
 
-def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:
+def _failures_headline(visit: UserContext, report: FailureReport, unacknowledged: Collection[str]) -> Headline:
     """Build the headline about the most urgent state that any failure group has."""
     counts = Counter[FailureState]()
     for total in report.totals:
@@ -263,20 +274,26 @@ def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:
     recovered, inactive, retrying = (
         counts[state] for state in (FailureState.RECOVERED, FailureState.INACTIVE, FailureState.RETRYING)
     )
-    if report.active == 1:
+    dead_states = Counter(group.state for group in report.groups if group.id in unacknowledged)
+    if report.active == 1 and not unacknowledged:
         group = report.groups[0]
         title = f"{subject_name(visit, group)} has been {group.state} since "
         title += format_minute(group.first_seen_at, report.now_at)
         return Headline("dead", "bad", title, _describe_consequence(group))
-    if report.active:
+    if report.active or dead_states.keys() - {FailureState.RECOVERED}:
         parts = [
             f"{total.groups:,} {'stuck tenant' if total.state is FailureState.STUCK else f'{total.kind} failure'}"
             + ("" if total.groups == 1 else "s")
             for total in report.totals
             if total.state.is_active
         ]
+        parts += [f"{len(unacknowledged):,} with unacknowledged dead letters"] if unacknowledged else []
+        recovered -= dead_states[FailureState.RECOVERED]
         parts += [f"and {recovered:,} more ready to recover"] if recovered else []
-        title = f"{'' if report.complete else 'At least '}{report.active:,} failures need attention"
+        count = report.active + len(unacknowledged)
+        is_exact = report.complete and (len(report.groups) == report.total or not unacknowledged)
+        verb = _verb_for_count(count, "needs", "need")
+        title = f"{'' if is_exact else 'At least '}{plural(count, 'failure')} {verb} attention"
         return Headline("dead", "bad", title, f"{', '.join(parts)}.")
     if recovered:
         title = f"{plural(recovered, 'failure')} {_verb_for_count(recovered)} ready to recover"

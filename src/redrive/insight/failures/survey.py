@@ -24,6 +24,7 @@ from redrive.insight.failures.grouping import (
     split_by_tenant,
     trend_of,
 )
+from redrive.insight.failures.job_timeouts import explain_timeout, outlived_timeout
 from redrive.insight.failures.records import (
     AffectedTenant,
     DeadLetterTotal,
@@ -40,6 +41,7 @@ from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import FailureCount, Success
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 T = TypeVar("T")
@@ -290,6 +292,7 @@ def _describe(
     has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
     unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
     version_of = cache(partial(failures.worker_version, tx))
+    find_destination = cache(partial(destinations.find, tx))
 
     def new_version(group: Group) -> str | None:
         failed_on = max(count.newest_worker or 0 for count in group.own.counts)
@@ -303,6 +306,9 @@ def _describe(
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
         example, message = examples.get(group.own.seq, ("", None))
+        newest = max(group.own.counts, key=lambda count: count.newest_seq)
+        if outlived_timeout(newest):
+            message = explain_timeout(newest.handler, find_destination(newest.destination) if tenant is None else None)
         event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
         cause = f"raised {error}" if error else describe_failure(category, status)

@@ -24,6 +24,7 @@ from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
 MAX_READ = 200
+_MAX_MATCHED: Final = 1_000
 _MAX_LISTED: Final = 3
 """Number of failures in a report for people, in which more would displace the other blockers."""
 
@@ -75,7 +76,7 @@ def add_dead_letters(
         return set()
     everything = CauseScope("all") if tenant is None else CauseScope("tenant", tenant, tenant)
     cap = sys.maxsize if is_exhaustive else MAX_READ
-    groups = list(map(DeadGroup._make, tx.rows(sql("letters_unacknowledged"), (tenant, DISABLED_MANUALLY, cap, ALERT))))
+    groups = _read_groups(tx, tenant, cap, merge_endpoints=True)
     grouped, remaining = sum(group.size for group in groups), total.count
     is_capped = grouped == cap
     has_acknowledged = not is_capped and (total.more or total.count > grouped)
@@ -96,6 +97,24 @@ def add_dead_letters(
         severity = INFO if are_acknowledged else WARNING
         blockers.add(Cause(BlockerCode.DEAD_LETTERS, severity, everything, oldest_at, describe), count)
     return {group.handler or WEBHOOK for group in groups}
+
+
+def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup]) -> set[str]:
+    """Return the IDs of the failures that have any of the newest unacknowledged dead letters."""
+    groups = _read_groups(tx, tenant, _MAX_MATCHED, merge_endpoints=False)
+    causes = [(group.filters, group.tenant) for group in groups]
+    return {
+        failure.id
+        for failure in failures
+        if any(
+            failure.filters.items() <= {**cause, "tenant": owner or failure.tenant}.items() for cause, owner in causes
+        )
+    }
+
+
+def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool) -> list[DeadGroup]:
+    params = (tenant, DISABLED_MANUALLY, cap, ALERT, int(merge_endpoints))
+    return list(map(DeadGroup._make, tx.rows(sql("letters_unacknowledged"), params)))
 
 
 def _describe_group(

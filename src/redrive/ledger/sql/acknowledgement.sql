@@ -9,10 +9,12 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
 -- name: letters_unacknowledged
 -- The newest ones by failure, as dead_work.DeadGroup. All customers' endpoints form one group, without a handler.
 -- $1 tenant, or null for all $2 the reason that an endpoint records when its customer disables it $3 cap $4 ignored handler
+-- $5 1, or 0 to group each endpoint's dead letters by failure too
 WITH letters AS MATERIALIZED (
   SELECT dead_letter, seq, handler, destination, category, died_at, CASE WHEN cause = 'imported' THEN scope END AS task,
          tenant, coalesce(CASE WHEN cause = 'imported' THEN last_at END, died_at) AS failed_at,
-         handler = 'webhook' AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint) AS is_endpoint
+         $5::integer = 1 AND handler = 'webhook'
+           AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint) AS is_endpoint
   FROM (
     SELECT * FROM (SELECT * FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
                    ORDER BY died_at DESC LIMIT $3::bigint) AS of_all
