@@ -30,6 +30,8 @@ from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_o
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
+from redrive.webhooks.service_options import parse_services
+from redrive.webhooks.services import DeclaredServices
 
 ACME = Gate(GateKind.TENANT, "acme")
 CASES = {}
@@ -116,6 +118,18 @@ def keep_expired_archives(world):
     install_a_policy(world)
     overdue = OverdueErasure("notes", "records", "destination notes", 20, world.app.ledger.estimate())
     record_overdue(world.app.ledger, "notes", [("all", overdue)])
+
+
+@case("services_differ", "incident", 0, None, None)
+def roll_back_a_declaration(world):
+    later = parse_services({"jobs": {"url": "http://127.0.0.1/", "secret": "env:CRM_SECRET", "job_types": "jobs.**"}})
+    old, new = (DeclaredServices(world.app.ledger, table, world.app.address_policy) for table in ({}, later))
+    for services in (old, new):
+        services.apply()
+        world.wait(1)
+    world.desk.change("UPDATE @maintenance SET ran_at = ran_at - ? WHERE job LIKE ?", HOUR, "services %")
+    old.record_use()
+    Path("redrive.toml").write_text("[services]")
 
 
 @case("rows_remain", "incident", 0, None, None, clears=False)

@@ -1,6 +1,7 @@
 """Services that redrive.toml declares."""
 
 import json
+import re
 import shlex
 import threading
 import tomllib
@@ -26,6 +27,7 @@ from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.policy import WEBHOOKS
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import ForbiddenAddress
 from redrive.ledger.lifecycle.worker_report import store_report
@@ -33,6 +35,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.recovery.resend import Resend
+from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices
 
@@ -112,13 +115,61 @@ def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, 
     assert budget(saas, "jobs.a") == 24
 
 
+@on_sqlite
+def test_differences_are_named_without_secrets(saas, cli, monkeypatch):
+    cli(JOBS)
+    with monkeypatch.context() as patch:
+        patch.setenv("JOBS_URL", saas.hooks.url("/t0ken"))
+        applied = cli(JOBS + 'types."jobs.a".timeout = "5m"').err
+    for text in (applied, cli(JOBS).err, findings(cli, JOBS)[0]["value"]):
+        assert [part in text for part in ("url", '"jobs.a".timeout', "5m")] == [True] * 3
+        assert [part in text for part in ("t0ken", SECRET, "max_attempts")] == [False] * 3
+
+
+def test_rollback_is_an_incident_once_no_worker_has_the_later_declaration(saas, cli):
+    def blockers(text, after):
+        saas.app._services = parse(text)
+        saas.work(after)
+        return [(blocker.code, blocker.severity) for blocker in saas.app.insight.health().blockers]
+
+    later = JOBS + "timeout = 5"
+    assert blockers(JOBS, 600) == blockers(later, 1) == blockers(later, 3600) == blockers(JOBS, 300) == []
+    assert blockers(JOBS, 360) == [("services_differ", "incident")]
+    assert saas.app.insight.health(tenant="acme").healthy
+    assert blockers(later, 1) == []
+
+
+@on_sqlite
+def test_adoption_must_state_customised_settings(saas, cli, tmp_path):
+    add_internal(saas, timeouts=Timeouts(total=120), policy=replace(WEBHOOKS, max_attempts=7, jitter="none"))
+    for command in ("init", "check", "worker --burst"):
+        refused = cli(JOBS, command, partial(call, cwd=tmp_path) if "worker" in command else run)
+        assert (refused.code != 0, 'timeout = "2m"' in refused.out + refused.err) == (True, True)
+    lines = "\n".join(re.findall(r'\w+ = [\w"]+', cli(JOBS, "init", run).err))
+    assert "max_attempts 7 -> 24" in cli(JOBS + lines.replace("7", "24")).err
+    assert saas.app.destinations.get("jobs").settings.timeouts.total == 120
+
+
+@on_sqlite
+def test_advised_commands_remove_a_service_whose_jobs_named_no_destination(saas, cli):
+    cli(JOBS)
+    saas.publish("jobs.a")
+    cli("[services]")
+    advice = findings(cli, "[services]")[0]["advice"]
+    unsubscribe, remove = re.findall(r"destination \w+ jobs .*?TEXT", advice)
+    assert unsubscribe in cli("", f"{remove} --yes", run).err
+    cli("", unsubscribe)
+    cli("", f"{remove} --yes")
+    assert findings(cli, "[services]") == []
+
+
 @on_postgres
 def test_concurrent_starts_apply_the_file_once(saas, cli):
     def start():
         with saas.application() as app:
             return DeclaredServices(app.ledger, parse(JOBS), AddressPolicy()).apply()
 
-    assert sorted(concurrently(*[start] * 4)) == [[], [], [], ["jobs"]]
+    assert sorted(concurrently(*[start] * 4)) == [[], [], [], ["jobs (new)"]]
 
 
 def test_most_specific_retry_policy_applies_to_published_and_resent_jobs(saas, cli):
@@ -285,7 +336,7 @@ def test_adopted_copy_declares_its_service_anew(saas, cli, request):
     saas.app.close()
     with copy_of(saas.url, request) as url, Redrive(url, environment="staging") as staging:
         staging.adopt_ledger("development", reason="refresh")
-        assert DeclaredServices(staging.ledger, parse(JOBS), AddressPolicy()).apply() == ["jobs"]
+        assert DeclaredServices(staging.ledger, parse(JOBS), AddressPolicy()).apply() == ["jobs (new)"]
         staging.publish("jobs.own", {})
         staging.run(burst=True)
     assert received(saas) == ["jobs.own"]

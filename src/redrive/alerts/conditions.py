@@ -44,6 +44,7 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.SECRETS_EXPIRED,
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
+    BlockerCode.SERVICES_DIFFER,
 )
 
 

@@ -15,6 +15,7 @@ _MAX_NOTES: Final = 3
 """Number of blockers that are listed although they need no action."""
 _CONDITIONS: Final = {
     BlockerCode.FAILING: "failing",
+    BlockerCode.SERVICES_DIFFER: "misconfigured",
     BlockerCode.SLOWED: "slowed",
     BlockerCode.OVERLOAD: "overloaded",
     BlockerCode.DISABLED: "partly held",

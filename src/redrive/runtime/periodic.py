@@ -33,6 +33,7 @@ from redrive.runtime.wakeup_repairer import WakeupRepairer
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
+from redrive.webhooks.services import DeclaredServices
 from redrive.worker.duties import IDLE, Duty, FunctionDuty
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
@@ -103,7 +104,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         ),
         _Endpoints(app),
         _Erasures(app),
-        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_deliveries, app))),
+        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_destinations, app))),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FailureCounter(ledger, FAILURES_INTERVAL_S),
         WakeupRepairer(ledger),
@@ -159,6 +160,12 @@ def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | Alert
     if isinstance(target, str):
         return with_middleware(app.job_handlers[target], middleware)
     return replace(target, proxy=app.signing.proxy)
+
+
+def _reconcile_destinations(app: Application, stop: threading.Event) -> None:
+    if app._services is not None:
+        DeclaredServices(app.ledger, app._services, app.address_policy).record_use()
+    _reconcile_deliveries(app, stop)
 
 
 def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:

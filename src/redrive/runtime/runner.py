@@ -370,8 +370,8 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
 
 
 def _apply_services(services: DeclaredServices) -> None:
-    for name in services.apply():
-        _log.info("applied the configuration of service %s", name)
+    for change in services.apply():
+        _log.warning("applied the configuration of service %s", change)  # info is hidden by default
     for finding in services.check():
         if finding.state != "ok":
             _log.warning("%s; %s", finding.value, finding.advice)

@@ -35,6 +35,7 @@ from redrive.webhooks.internal_settings import (
     service_after_edit,
     set_default_limit,
     take_over_types,
+    unsubscribe_command,
 )
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
@@ -279,7 +280,7 @@ class Destinations:
                 tx, now, row, previous, settings, actor=actor, reason=reason, service=service
             )
             if reason is None and (dropped := [text for text in job_filters if text not in settings.event_types]):
-                refuse_unrouted_jobs(tx, dropped)
+                refuse_unrouted_jobs(tx, dropped, "repeat this change with a reason")
             return load(tx, updated_row)
 
         return self._ledger.transact_sync(update, "operator")
@@ -363,7 +364,7 @@ class Destinations:
                 job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
                 removal.mark_removed(tx, now, row, actor, reason)
                 if job_filters:
-                    refuse_unrouted_jobs(tx, job_filters)
+                    refuse_unrouted_jobs(tx, job_filters, f"first run: {unsubscribe_command(row.name)}")
             return row.destination_id
 
         destination_id = self._ledger.transact_sync(write, "operator")

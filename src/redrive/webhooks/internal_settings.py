@@ -77,7 +77,12 @@ def take_over_types(tx: Tx, new_filters: Sequence[str], reason: str | None) -> N
     event_type_uses.forget_tenant_uses(tx, new_filters)
 
 
-def refuse_unrouted_jobs(tx: Tx, former_filters: Sequence[str]) -> None:
+def unsubscribe_command(name: str) -> str:
+    """Return the command that ends an internal destination's subscriptions, after which it can be removed."""
+    return f"redrive destination change {name} --clear event_types --reason TEXT"
+
+
+def refuse_unrouted_jobs(tx: Tx, former_filters: Sequence[str], remedy: str) -> None:
     """After a change of subscriptions, refuse it if jobs that relied on a subscription would no longer run."""
     subscriptions = Subscriptions(tx)
     for event_type in event_type_uses.list_types(tx, former_filters, as_jobs=True):
@@ -86,7 +91,7 @@ def refuse_unrouted_jobs(tx: Tx, former_filters: Sequence[str]) -> None:
                 f"{event_type} jobs have been published without a destination, and further ones would not run",
                 param="event_types",
                 hint="subscribe another internal destination to them first; or, once they are no longer published, "
-                "change this destination's event types with a reason",
+                + remedy,
             )
 
 

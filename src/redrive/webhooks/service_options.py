@@ -33,6 +33,8 @@ class ServiceDeclaration:
     secrets: tuple[str, ...]
     policy: Policy
     rules: ServiceRules
+    keys: frozenset[str]
+    """The settings that the table states, and so does not leave to their defaults."""
 
     @property
     def summary(self) -> str:
@@ -136,7 +138,9 @@ def _parse_service(path: str, table: object) -> ServiceDeclaration:
             concurrency=values.get("concurrency", DEFAULT_CONCURRENCY),
             types=(),
         )
-        service = ServiceDeclaration(values["url"], values["secret"], _read_policy(values, WEBHOOKS), rules)
+        service = ServiceDeclaration(
+            values["url"], values["secret"], _read_policy(values, WEBHOOKS), rules, frozenset(values)
+        )
         internal_settings(service.applied_to(DestinationSettings("https://example.com/")))
     tables = dict(sorted(values.get("types", {}).items(), key=lambda item: _specificity(item[0])))
     types = []

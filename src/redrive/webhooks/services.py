@@ -12,7 +12,7 @@ import json
 import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from redrive.domain.event_filter import EventFilter, matches_any
 from redrive.domain.gates import Gate, GateKind
@@ -26,31 +26,23 @@ from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
 from redrive.ledger.limits import gates, service_limits
 from redrive.ledger.limits.gate_names import display_name
 from redrive.ledger.limits.gates import CONFIGURATION
+from redrive.ledger.maintenance.service_tables import APPLIED, IN_USE
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, event_type_uses
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.internal_settings import internal_settings, take_over_types
+from redrive.webhooks.internal_settings import internal_settings, take_over_types, unsubscribe_command
 from redrive.webhooks.model import load
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.secrets import SecretCache, SecretUnavailable, parse_ref
+from redrive.webhooks.service_changes import ServiceChange
 from redrive.webhooks.service_options import ServiceDeclaration
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
-_APPLIED: Final = "services applied "
-"""Precedes a table's digest in the name of a maintenance job."""
 _FORCE_COMMAND: Final = "redrive init --force-services"
-
-
-class _ServiceChange(NamedTuple):
-    name: str
-    row: DestinationRow | None
-    previous: DestinationSettings | None
-    settings: DestinationSettings
-    rules: ServiceRules
 
 
 class DeclaredServices:
@@ -65,10 +57,10 @@ class DeclaredServices:
             (name, self._urls[name], service.secrets, service.policy.version, service.rules.as_dict())
             for name, service in declared.items()
         ]
-        self._marker = _APPLIED + hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()
+        self._digest = hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()
 
     def apply(self, *, force: bool = False, actor: str = CONFIGURATION) -> list[str]:
-        """Apply the declarations, and return the names of the changed services. :meth:`check` explains any others.
+        """Apply the declarations, and describe each changed service. :meth:`check` explains any others.
 
         With ``force``, apply them even if they have been replaced, or if they take event types from tenants.
         """
@@ -82,11 +74,13 @@ class DeclaredServices:
             for row in _internal_rows(tx).values():
                 tx.rows(sql("destination_lock"), (row.destination_id,))
             limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
+            if not self._was_applied(tx):  # a forced rollback restores its defaults on purpose
+                self._refuse_silent_resets(changes)
             for change in changes:
                 _save(tx, now, change, actor, reason=_FORCE_COMMAND if force else None)
             service_limits.update_limits(tx, now, limits)
-            tx.run(sql("maintenance_set"), (self._marker, now))
-            return [change.name for change in changes]
+            tx.run(sql("maintenance_set"), (APPLIED + self._digest, now))
+            return [change.describe() for change in changes]
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -100,10 +94,21 @@ class DeclaredServices:
         except InvalidInput as exc:
             return [check_from_error("services", exc)]
 
-    def _was_applied(self, tx: Tx) -> bool:
-        return bool(tx.rows(sql("maintenance_ran"), (self._marker,)))
+    def record_use(self) -> None:
+        """Record that a worker is running with these declarations, whether or not they are in effect."""
+        if all(self._urls.values()):
+            marker = IN_USE + self._digest
+            self._ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_set"), (marker, now)))
 
-    def _changes(self, tx: Tx) -> Iterator[_ServiceChange]:
+    def _refuse_silent_resets(self, changes: list[ServiceChange]) -> None:
+        for change in changes:
+            if change.name in self._declared:
+                change.refuse_silent_reset(self._declared[change.name].keys)
+
+    def _was_applied(self, tx: Tx) -> bool:
+        return bool(tx.rows(sql("maintenance_ran"), (APPLIED + self._digest,)))
+
+    def _changes(self, tx: Tx) -> Iterator[ServiceChange]:
         rows = _internal_rows(tx)
         for name in sorted({*rows, *self._declared}):
             row = rows.get(name)
@@ -119,7 +124,7 @@ class DeclaredServices:
                 kept = [] if previous is None else self._kept_filters(tx, name, previous.event_types)
                 settings = replace(settings, event_types=tuple(sorted({*rules.job_types, *kept})))
             if (settings, rules) != (previous, stored_rules):
-                yield _ServiceChange(name, row, previous, settings, rules)
+                yield ServiceChange(name, row, previous, settings, rules)
 
     def _settings(self, name: str, previous: DestinationSettings | None) -> DestinationSettings:
         """Return a service's checked settings. An adopted destination keeps those that a table cannot declare."""
@@ -143,13 +148,15 @@ class DeclaredServices:
         return [text for text in remaining if "*" in text or not matches_any(declared, text)]
 
     def _findings(self, tx: Tx) -> Iterator[CheckResult]:
-        if names := ", ".join(change.name for change in self._changes(tx)):
-            problem = f"this file's [services] table is not in effect for {names}"
+        if changes := list(self._changes(tx)):
+            problem = "this file's [services] table is not in effect"
+            differences = f"applying it would change {', '.join(change.describe() for change in changes)}"
             if self._was_applied(tx):
-                advice = f"deploy the later file, or to return to this one, run: {_FORCE_COMMAND}"
-                yield warning("services", f"{problem}, because a later one has replaced it", advice)
+                advice = f"deploy the later file and variables, or to return to these, run: {_FORCE_COMMAND}"
+                yield warning("services", f"{problem}, because a later one has replaced it; {differences}", advice)
             else:
-                yield warning("services", problem, "to apply it, run: redrive init")
+                self._refuse_silent_resets(changes)
+                yield warning("services", f"{problem}; {differences}", "to apply it, run: redrive init")
             return
         for name, row in _internal_rows(tx).items():
             if row.service is not None:
@@ -165,7 +172,8 @@ class DeclaredServices:
     def _check_service(self, name: str, filters: list[str]) -> CheckResult:
         label, service = f"service {name}", self._declared.get(name)
         if service is None:
-            advice = f"once it has no more jobs, run: redrive destination remove {name} --reason TEXT"
+            unsubscribe = f"run: {unsubscribe_command(name)}; then " if filters else ""
+            advice = f"once it has no more jobs, {unsubscribe}run: redrive destination remove {name} --reason TEXT"
             return warning(label, f"{name} is no longer declared, but still gets its jobs", advice)
         try:
             for ref in service.secrets:
@@ -183,7 +191,7 @@ class DeclaredServices:
 
 def forget_applied(tx: Tx) -> None:
     """Let any table be applied again, as in a new ledger."""
-    markers = tx.rows(sql("maintenance_jobs"), (f"{_APPLIED}%",))
+    markers = tx.rows(sql("maintenance_jobs"), (f"{APPLIED}%",))
     tx.many(sql("maintenance_forget"), [(marker,) for marker, _ in markers])
 
 
@@ -203,7 +211,7 @@ def _internal_rows(tx: Tx) -> dict[str, DestinationRow]:
     return {row.name: row for row in destinations.list_destinations(tx, NO_OWNER) if not row.removed}
 
 
-def _save(tx: Tx, now: int, change: _ServiceChange, actor: str, reason: str | None) -> None:
+def _save(tx: Tx, now: int, change: ServiceChange, actor: str, reason: str | None) -> None:
     name, row, previous, settings, rules = change
     subscribed = () if previous is None else previous.event_types
     try:

@@ -154,19 +154,19 @@ def _declared_services(app: Redrive) -> DeclaredServices | None:
 
 
 def _apply_services(session: CliSession, *, force: bool) -> list[str]:
-    """Apply the ``[services]`` table, warn of any part that is not in effect, and return the changed names."""
+    """Apply the ``[services]`` table, warn of any part that is not in effect, and return the changes."""
     services = _declared_services(session.app())
     if services is None:
         if force:
             raise InvalidInput("--force-services requires a [services] table in redrive.toml", param="force_services")
         return []
-    names = services.apply(force=force, actor=session.settings.actor)
-    for name in names:
-        session.out.note(f"applied the configuration of service {name}")
+    changes = services.apply(force=force, actor=session.settings.actor)
+    for change in changes:
+        session.out.note(f"applied the configuration of service {change}")
     for finding in services.check():
         if finding.state != "ok":
             session.out.warn(f"{finding.value}; {finding.advice}")
-    return names
+    return changes
 
 
 def _suggest_first_steps(session: CliSession) -> None:

@@ -29,6 +29,8 @@ class BlockerCode(enum.StrEnum):
     """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
     UNSENT = "unsent"
     """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
+    SERVICES_DIFFER = "services_differ"
+    """The running workers all declare services other than those in effect, as after a rollback."""
     ROWS_REMAIN = "rows_remain"
     """A scheduled sweep has left expired rows that no open legal hold protects."""
     SWEEP_REFUSED = "sweep_refused"

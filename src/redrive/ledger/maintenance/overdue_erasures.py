@@ -81,5 +81,5 @@ def _parse(job: str) -> OverdueErasure:
 
 def _entries(tx: Tx, prefix: str) -> dict[str, int]:
     if prefix == _prefix(None):
-        return {job: at for job, at in tx.rows(sql("maintenance_sweep_totals")) if job.startswith(prefix)}
+        return {job: at for job, at in tx.rows(sql("maintenance_health")) if job.startswith(prefix)}
     return dict(tx.rows(sql("maintenance_jobs"), (f"{prefix}%",)))

@@ -47,7 +47,7 @@ class SweepOutcome(NamedTuple):
 
 def read_outcomes(tx: Tx) -> dict[str, SweepOutcome]:
     """Return the stored outcomes by policy name."""
-    rows = [(job, at) for job, at in tx.rows(sql("maintenance_sweep_totals")) if job.startswith(_PREFIX)]
+    rows = [(job, at) for job, at in tx.rows(sql("maintenance_health")) if job.startswith(_PREFIX)]
     outcomes = (SweepOutcome._make([*json.loads(job.removeprefix(_PREFIX)), at]) for job, at in rows)
     return {outcome.policy: outcome for outcome in outcomes}
 

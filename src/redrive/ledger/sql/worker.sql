@@ -35,9 +35,10 @@ FROM (SELECT started_at, seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT
 -- When a maintenance job last ran. $1 job
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
--- name: maintenance_sweep_totals
--- The rows of sweep_outcomes.py and the totals of overdue_erasures.py, so that a health survey reads both at once.
-SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE 'sweep outcome %' OR job LIKE 'overdue erasure total %' ORDER BY job
+-- name: maintenance_health
+-- The rows of sweep_outcomes.py and service_tables.py, and the totals of overdue_erasures.py, for a health survey.
+SELECT job, ran_at FROM {schema}.maintenance
+WHERE job LIKE 'sweep outcome %' OR job LIKE 'services %' OR job LIKE 'overdue erasure total %' ORDER BY job
 
 -- name: maintenance_jobs
 -- $1 pattern
