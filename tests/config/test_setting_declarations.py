@@ -25,6 +25,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedules
+from redrive.webhooks import service_options
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat
 from redrive.worker.settings import WorkerSettings
@@ -39,6 +40,7 @@ SECTIONS = {
     "signature_formats": options_of(SignatureFormat),
     "portal_options": PORTAL_OPTIONS,
     "schedules": schedules.OPTIONS,
+    "services": service_options.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queues.OPTIONS,
     "cleanup": cleanup.OPTIONS,
@@ -51,6 +53,7 @@ SMALLEST_TABLES = {
     "signature_formats": '[signature_formats.a]\nheader = "X-Signature"',
     "schedules": "[schedules.a]\nevery = 60",
     "portal_options": "[portal_options]",
+    "services": '[services.a]\nurl = "https://a.example"\nsecret = "env:SECRET"\njob_types = ["jobs.**"]',
     "recovery": "[recovery]",
     "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
     "cleanup": '[cleanup.a]\ntable = "t"\ntenant = false\nage = "at"\nkeep = "9d"\nholds = false',

@@ -29,7 +29,7 @@ def __getattr__(name: str) -> Redrive:
         raise ConfigError(
             "this process cannot import the Flask application",
             param="app",
-            hint="start the worker with: flask --app MODULE redrive worker",
+            hint="pass --app MODULE to the flask command, or set FLASK_APP",
         )
     with flask_app.app_context():  # connects the extensions that were set up after redrive's
         jobs: Redrive = flask_app.extensions["redrive"].jobs
