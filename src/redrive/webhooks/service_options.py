@@ -33,7 +33,7 @@ class ServiceDeclaration:
     secrets: tuple[str, ...]
     policy: Policy
     rules: ServiceRules
-    keys: frozenset[str]
+    keys: frozenset[str] = field(compare=False)
     """The settings that the table states, and so does not leave to their defaults."""
 
     @property
