@@ -12,7 +12,8 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final, cast
 from unittest.mock import patch
 
-from sqlalchemy import Connection, Engine, Pool, QueuePool, SingletonThreadPool, event
+from sqlalchemy import Connection, Engine, Pool, QueuePool, event
+from sqlalchemy.pool import SingletonThreadPool
 from sqlalchemy.util import greenlet_spawn
 
 from redrive.errors import ConfigError
