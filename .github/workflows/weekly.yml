@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long, mutants, wheel-git, pythons, newest, rabbitmq4, postgres13, postgres-newest]
+        stage: [long, lowest-extras, mutants, wheel-git, pythons, newest, rabbitmq4, postgres13, postgres-newest]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container: # the same as in ci.yml

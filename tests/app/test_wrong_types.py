@@ -217,7 +217,7 @@ def test_error_names_the_parameter_and_the_expected_type(app):
         (lambda: asyncio.run(app.publish_many_async([{}])), "events", "Event"),
         (lambda: list(app.dead_letters.export({"handler": "mail"})), "filters", "DeadLetterFilter"),
         (lambda: redrive.WorkerSettings(breaker={"enabled": False}), "breaker", "BreakerRules"),
-        (lambda: app.recover(handler=app.task(name="ship")(lambda: None), reason="fixed"), "handler", "str"),
+        (lambda: app.recover(handler=lambda: None, reason="fixed"), "handler", "str"),
         (lambda: Redrive(worker={"slots": 4}), "worker", "WorkerSettings"),
         (lambda: Redrive(address_policy={"allow_http": True}), "address_policy", "AddressPolicy"),
     ]:
