@@ -137,6 +137,7 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
         "message": None,
         "result": None,
         "stack": None,
+        "is_outage": False,
     }
     with pytest.raises(dataclasses.FrozenInstanceError):
         plain.status = 500  # type: ignore[misc]
