@@ -43,6 +43,7 @@ def test_embedded_worker_runs_the_jobs_that_are_due(shop):
     output = asyncio.run(work())
     assert [output.count(order) for order in ("A-1", "A-2", "B-")] == [1, 0, 100]
     assert job.result(timeout=10) == Decimal("9.50")
+    assert shop.app.operations.result(job.id).state == "delivered"
 
 
 def test_key_deduplicates_and_distinguishes_integers_from_strings(shop):
