@@ -26,7 +26,8 @@ from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
-from redrive.runtime.engine_binding import EngineBinding, sharing_engine
+from redrive.runtime.embedded import EmbeddedWorker, logging_failure
+from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, EngineBinding, sharing_engine
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
@@ -141,7 +142,7 @@ class Redrive(
 
     def __init__(
         self,
-        ledger: str = "sqlite:///redrive.db",
+        ledger: str = UNSPECIFIED_LEDGER,
         *,
         environment: str = "development",
         mechanism: str = DATABASE,
@@ -168,8 +169,10 @@ class Redrive(
         proxy: str | None = None,
         proxy_by_name: bool = False,
     ) -> None:
+        self._is_ledger_unspecified = ledger is UNSPECIFIED_LEDGER
+        self._embedded_workers: set[EmbeddedWorker] = set()
         super().__init__(
-            ledger,
+            str(ledger) if self._is_ledger_unspecified else ledger,
             environment=environment,
             max_payload_bytes=max_payload_bytes,
             producer=producer,
@@ -242,6 +245,7 @@ class Redrive(
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child, including the cache of event schemas."""
         super()._reset_after_fork()
+        self._embedded_workers = set()
         self._schema_catalog = None
 
     def close(self) -> None:
@@ -528,7 +532,8 @@ class Redrive(
     ) -> BurstResult | None:
         """Run a worker in the current event loop, without installing signal handlers.
 
-        After :meth:`bind`, its default slots leave half of the engine's pool to the rest of the process.
+        After :meth:`bind`, its default slots leave half of the engine's pool to the rest of the process, and in
+        a sandbox it runs jobs only with ``burst`` or ``until_idle``. An error that ends it is logged and raised.
 
         Args:
             until_idle: Exit when no deliveries are left, including future retries.
@@ -542,7 +547,18 @@ class Redrive(
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
-        from redrive.runtime.runner import work
 
-        with selecting_pools(self, pool), sharing_engine():
-            return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
+        async def work(stop: asyncio.Event | None) -> BurstResult | None:
+            from redrive.runtime import runner  # slow, so a sandbox in another thread must already see the worker
+
+            return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
+
+        with logging_failure(), selecting_pools(self, pool), sharing_engine():
+            if until_idle or burst:
+                return await work(stop)
+            self._embedded_workers.add(worker := EmbeddedWorker(is_suspended=self._leaves_jobs_to_sandbox()))
+            try:
+                await worker.run(work, stop or asyncio.Event())
+            finally:
+                self._embedded_workers.discard(worker)
+            return None

@@ -343,3 +343,24 @@ def test_commands_and_their_children_follow_a_factory(tmp_path, database):
         assert connection.execute("TABLE done").fetchall() == [(1,)]
     assert "bind()" in run("worker", "--burst", "--ledger", "sqlite:///other.db").stderr
     assert not list(tmp_path.glob("*.db"))
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("unbound")
+@pytest.mark.parametrize(
+    ("source", "options", "warns"),
+    [
+        pytest.param(FACTORY, "", True, id="unbound"),
+        pytest.param(FACTORY + "create_app()", "", False, id="bound"),
+        pytest.param(FACTORY.replace("Redrive()", "Redrive('sqlite:///redrive.db')"), "", False, id="url"),
+        pytest.param(FACTORY, "--ledger sqlite:///redrive.db", False, id="setting"),
+        pytest.param("import redrive\njobs = redrive.Redrive()", "", False, id="no_sqlalchemy"),
+    ],
+)
+def test_commands_warn_if_a_sqlalchemy_application_has_chosen_no_ledger(tmp_path, source, options, warns):
+    (tmp_path / "shop.py").write_text(source)
+    env = {**os.environ, "SHOP_DATABASE": "sqlite:///redrive.db"}
+    for words in ("init", "worker --burst", "check"):
+        command = [sys.executable, "-m", "redrive", *f"{words} --app shop:jobs {options}".split()]
+        result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=300, check=True)
+        assert ("bind()" in result.stdout + result.stderr) == warns

@@ -301,3 +301,12 @@ def test_sandbox_explains_the_driver_connections_that_it_cannot_follow(notes, ur
         notes.jobs.enqueue("copy", "a", connection=connection)
         with pytest.warns(RuntimeWarning, match="still open"):
             box.drain()
+
+
+def test_job_with_another_driver_warns_that_it_is_outside_the_transaction(notes, url):
+    other = async_notes(url)
+    with Sandbox(other.jobs) as box, rolled_back(notes.engine) as session:
+        other.add(session, "a")
+        session.commit()
+        with pytest.warns(RuntimeWarning, match="asyncpg, not psycopg"):
+            box.drain()

@@ -15,7 +15,6 @@ from redrive.config.database_urls import libpq_parameters, libpq_url, sqlite_fil
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 
-_IN_MEMORY_URL: Final = "sqlite:///:memory:"
 _DRIVERS: Final = ("psycopg", "psycopg2", "asyncpg", "pysqlite", "aiosqlite")
 _UNPOOLED_CONNECTIONS: Final = 20
 """The connections that jobs may open through an unlimited pool. PostgreSQL allows 100 in all by default."""
@@ -111,7 +110,7 @@ def _sqlite_url(name: str | None) -> str:
     file = sqlite_file(name or "")
     options = dict(parse_qsl((name or "").partition("?")[2]))
     is_in_memory = file.name in ("", ":memory:") or options.get("mode") == "memory" or options.get("vfs") == "memdb"
-    return _IN_MEMORY_URL if is_in_memory else sqlite_url(file)
+    return opening.IN_MEMORY_URL if is_in_memory else sqlite_url(file)
 
 
 def _url_options(url: str, *names: str) -> dict[str, str]:

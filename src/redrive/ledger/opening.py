@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from redrive.ledger.postgres.connect import PostgresUrl
     from redrive.ledger.tx import Tx
 
+IN_MEMORY_URL: Final = "sqlite:///:memory:"
 _SCHEME: Final = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
 
 

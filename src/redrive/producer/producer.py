@@ -241,6 +241,8 @@ class Producer(ReportsWrongTypes):
             progress: Called with a line of text for each step of a PostgreSQL upgrade, while a step waits for a lock,
                 and if a new ledger has no retention. By default, these lines are logged at the INFO level.
         """
+        if self._needs_sandbox:
+            return []  # a test's lifespan may run before its sandbox starts
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
@@ -248,6 +250,11 @@ class Producer(ReportsWrongTypes):
         if migrations and migrations[0].version == 1:
             self._report_new_ledger(progress)
         return [migration.label for migration in migrations]
+
+    @property
+    def _needs_sandbox(self) -> bool:
+        """Whether the application is bound to an in-memory database, which cannot hold a ledger."""
+        return False
 
     @staticmethod
     def _resolve_url(value: str, name: str) -> str:

@@ -17,7 +17,15 @@ if TYPE_CHECKING:
     from sqlalchemy import Engine
     from sqlalchemy.ext.asyncio import AsyncEngine
 
+
+class _DefaultUrl(str):
+    """A default argument that is never the same object as a caller's equal string."""
+
+    __slots__ = ()
+
+
 DEFAULT_LEDGER: Final = "sqlite:///redrive.db"
+UNSPECIFIED_LEDGER: Final[str] = _DefaultUrl(DEFAULT_LEDGER)
 _SHARES_ENGINE: Final = ContextVar("redrive_shares_engine", default=False)
 _log = logging.getLogger("redrive.ledger")
 
@@ -46,6 +54,7 @@ class EngineBinding(HandlerRegistry):
     """The part of :class:`~redrive.app.Redrive` that follows a SQLAlchemy engine."""
 
     _bound_engine: Engine | AsyncEngine | None = None
+    _is_ledger_unspecified = False
     _max_connections: int | None = None
     _pending_url: str | None = None
     """The bound engine's ledger URL, while a sandbox keeps it from applying."""
@@ -76,6 +85,25 @@ class EngineBinding(HandlerRegistry):
             if self._bound_engine is None and previous_url != DEFAULT_LEDGER:
                 _warn_if_replaced(previous_url, database.url)
         self._bound_engine, self._max_connections = engine, database.max_connections
+
+    @property
+    def _has_default_ledger(self) -> bool:
+        """Whether the application has neither been given a URL nor been bound."""
+        return self._is_ledger_unspecified and self._bound_engine is None and self.url == DEFAULT_LEDGER
+
+    @property
+    def _needs_sandbox(self) -> bool:
+        return self._bound_engine is not None and self.url == opening.IN_MEMORY_URL
+
+    def _leaves_jobs_to_sandbox(self) -> bool:
+        """Return whether a worker that starts now must stay idle, and log the reason."""
+        if self._needs_sandbox:
+            _log.warning("the worker is idle: on in-memory SQLite, jobs run only in a redrive.testing.Sandbox")
+            return True
+        if self.is_sandboxed and self._bound_engine is not None:
+            _log.info("the worker is idle: call the sandbox's drain() to run jobs")
+            return True
+        return False
 
     @property
     def _has_connect_listeners(self) -> bool:

@@ -7,6 +7,7 @@ import contextlib
 import gc
 import itertools
 import re
+import warnings
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 _READ: Final = re.compile(r"\s*(SELECT|SHOW|PRAGMA)\b", re.IGNORECASE)
 _BEGIN: Final = re.compile(r"\s*BEGIN\b", re.IGNORECASE)
+_IN_MEMORY: Final = (None, "", ":memory:")
 _savepoint_numbers: Final = itertools.count(1)
 
 
@@ -44,8 +46,11 @@ async def prepared(app: Redrive) -> AsyncIterator[None]:
     original_connect, original_raw_connection = Engine.connect, Engine.raw_connection
 
     def connect(engine: Engine) -> Connection:
-        lender = next((lender for lender in lenders if lender.serves(engine)), None)
-        return lender.lend(engine) if lender and current_context() else original_connect(engine)
+        if current_context():
+            if lender := next((lender for lender in lenders if lender.serves(engine)), None):
+                return lender.lend(engine)
+            mismatches.update(filter(None, (lender.describe_mismatch(engine) for lender in lenders)))
+        return original_connect(engine)
 
     def raw_connection(engine: Engine) -> Any:
         # An async pool's connections work only on the loop that opened them, which may be a TestClient's.
@@ -55,7 +60,11 @@ async def prepared(app: Redrive) -> AsyncIterator[None]:
             loop_pools[engine.pool] = engine.pool.recreate()
         return loop_pools[engine.pool].connect()
 
-    with _taking_turns(app), patch.multiple(Engine, connect=connect, raw_connection=raw_connection):
+    with (
+        _deferred_warnings() as mismatches,
+        _taking_turns(app),
+        patch.multiple(Engine, connect=connect, raw_connection=raw_connection),
+    ):
         try:
             yield
         finally:
@@ -63,6 +72,15 @@ async def prepared(app: Redrive) -> AsyncIterator[None]:
                 await lender.reclaim()
             for pool in loop_pools.values():
                 await greenlet_spawn(pool.dispose)
+
+
+@contextlib.contextmanager
+def _deferred_warnings() -> Iterator[set[str]]:
+    """Issue the collected warnings after the block. Inside a job, one that is an error would only cause a retry."""
+    messages: set[str] = set()
+    yield messages
+    for message in sorted(messages):
+        warnings.warn(message, RuntimeWarning, stacklevel=1)
 
 
 def block_on(work: Coroutine[Any, Any, Any]) -> Any:
@@ -143,7 +161,19 @@ class _ConnectionLender:
 
     def serves(self, engine: Engine) -> bool:
         own = self._outer.engine
-        return engine.pool is own.pool or (engine.url == own.url and own.url.database not in (None, "", ":memory:"))
+        return engine.pool is own.pool or (engine.url == own.url and own.url.database not in _IN_MEMORY)
+
+    def describe_mismatch(self, engine: Engine) -> str | None:
+        """Return a warning if an engine that this lender does not serve names the test's database."""
+        own = self._outer.engine
+        if (engine.name, engine.url.database) != (own.name, own.url.database) or own.url.database in _IN_MEMORY:
+            return None
+        difference = "URL" if engine.driver == own.driver else f"driver ({engine.driver}, not {own.driver})"
+        return (
+            f"a job connected to {own.url.database} outside the test's transaction, because its engine has another "
+            f"{difference}: it cannot see the test's rows, and its own rows are not rolled back; "
+            "open the fixture's connection with the job's engine, or commit and delete the test's rows"
+        )
 
     def lend(self, engine: Engine) -> Connection:
         driver = _SavepointDriver(self._outer, self._savepoints)

@@ -36,6 +36,7 @@ from redrive.process.shared_loop import run_in_shared_loop
 from redrive.queues.url import DATABASE
 from redrive.tasks.arguments import split_tags
 from redrive.tasks.task import Task
+from redrive.testing import embedded_workers
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import SandboxReceiver
 from redrive.testing.ledgers import ENVIRONMENT as ENVIRONMENT
@@ -154,11 +155,11 @@ class Sandbox(ReportsWrongTypes):
             url = temporary_ledger(self._folder, self.clock())
         else:
             url = stack.enter_context(ledger_in(database_url, self.clock))
+        stack.enter_context(embedded_workers.suspended(app))
         attributes = {name: getattr(app, name) for name in _OVERRIDDEN_ATTRIBUTES}
-        app.url = url  # raises, and changes nothing, if a worker is running
+        app.url = url  # raises, and changes nothing, if a worker is still running
         stack.callback(self._restore, attributes, app.queues)
         stack.callback(app.close)
-        app.close()
         app.environment = ENVIRONMENT
         app.worker_settings = replace(app.worker_settings, solo_children=0)
         app.mechanism = DATABASE
@@ -171,10 +172,12 @@ class Sandbox(ReportsWrongTypes):
         if app._secret_keys:
             app.configure_webhooks(secret_keys=secrets.token_hex(32))
         app._clock = self.clock
+        app.close()
         app._random = lambda: 0.5
         app._drain_sandbox = self._drain_for_result
         self._follow_sessions(stack, is_temporary=is_temporary)
         self._stop_schedules(app.known_schedules)
+        stack.callback(embedded_workers.retire, app)
 
     def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
         from redrive.testing import job_connections, open_connections

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive import __version__
+from redrive.cli.binding_check import check_binding, warn_if_unbound
 from redrive.cli.command import COMMON_SETTINGS, command, offer_other_ledger, setting_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -92,6 +93,7 @@ def init(
 
     options = InitOptions(session)
     app = session.app()
+    warn_if_unbound(session)
     if current_dry_run() is not None:
         _describe_init(session, options, allow_published=allow_published)
     migrations = opening.create(app.url, app.environment, allow_published=allow_published, progress=session.out.note)
@@ -316,6 +318,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     except RedriveError:  # the default depends on the ledger, whose problem the checks report
         retention = session.settings.default_retention
     findings = [*opening.run_checks(app.url, app.environment), check_retention(retention), _check_ca_certificates()]
+    findings += check_binding(session)
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, retention)

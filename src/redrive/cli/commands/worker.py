@@ -212,15 +212,17 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
     )
 
 
-def _open_app(session: CliSession) -> Redrive:
+def _open_app(session: CliSession, *, announce: bool = True) -> Redrive:
     """Open the application's ledger now, to fail before the startup message and not in every child process."""
-    from redrive.runtime.engine_binding import DEFAULT_LEDGER
+    from redrive.cli.binding_check import check_binding, warn_if_unbound
 
     app = session.app(handlers=True)
+    if announce:
+        warn_if_unbound(session)
     try:
         _ = app.ledger
     except NotFound:
-        if session.settings.app is not None and app.url == DEFAULT_LEDGER and session.out.is_table:
+        if session.settings.app and app._has_default_ledger and session.out.is_table and not check_binding(session):
             session.out.note("if a factory or lifespan calls bind(), point --app at a module that binds on import")
         raise
     return app
@@ -238,7 +240,7 @@ def _run_worker(
     probe_fd: int | None = None,
 ) -> int:
     """Run a worker in this process until it exits. ``isolation_pipe`` is set only in an isolated child."""
-    app = _open_app(session)
+    app = _open_app(session, announce=announce)
     if announce:
         session.out.note(f"redrive {command_name}: {_startup_summary(session, app)}")
     from redrive.runtime.runner import run
