@@ -134,7 +134,7 @@ def _current_url(engine: Engine, overrides: Mapping[str, str], bound_url: str) -
 
 def _postgres_url(driver_arguments: Mapping[str, Any], overrides: Mapping[str, str]) -> str:
     """Translate the arguments of psycopg, psycopg2 or asyncpg into a ledger URL."""
-    arguments = {
+    arguments: dict[str, Any] = {
         "dbname" if name == "database" else name: ",".join(map(str, value)) if type(value) in (list, tuple) else value
         for name, value in driver_arguments.items()
         if value is not None and name not in _IGNORED_ARGUMENTS
