@@ -158,14 +158,15 @@ class CompiledDestination:
 
     def _current_proxy(self) -> Proxy | None:
         settings = self.settings
+        authorization = None
+        if settings.proxy_authorization is not None:
+            authorization = self._resolve(parse_ref(settings.proxy_authorization)).reveal()
         proxy = self._proxy_config.choose(settings.proxy, self._resolve)
         if proxy is None:
             return None
         if settings.proxy is None:  # an egress proxy usually cannot reach the application's own services
             return replace(proxy, public_only=self.destination.is_internal)
-        if settings.proxy_authorization is None:
-            return proxy
-        return replace(proxy, authorization=self._resolve(parse_ref(settings.proxy_authorization)).reveal())
+        return proxy if authorization is None else replace(proxy, authorization=authorization)
 
     def _build_template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings
