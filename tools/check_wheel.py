@@ -37,8 +37,10 @@ TEST_BY_EXTRA = {
     "sentry": "contrib/test_sentry.py::test_exceptions_and_dead_letters_are_reported_without_payloads[installed]",
     "tasks": "tasks/test_type_tags.py",
 }
+SQLALCHEMY_TEST = "testing/test_sandbox_sessions.py"  # the sandbox depends most on SQLAlchemy's internals
 EXTRAS_TEST_TOOLS = (
     "asyncpg",
+    "fastapi",
     "flask-cors",
     "flask-login",
     "flask-migrate",
@@ -50,7 +52,8 @@ EXTRAS_TEST_TOOLS = (
 )
 IMPORT_ALL = """
 import importlib, django.conf
-django.conf.settings.configure(INSTALLED_APPS=["redrive.receiver.django"])
+apps = ["django.contrib.auth", "django.contrib.contenttypes", "redrive.contrib.django", "redrive.receiver.django"]
+django.conf.settings.configure(INSTALLED_APPS=apps)
 django.setup()
 for name in {modules}:
     importlib.import_module(name)
@@ -105,12 +108,12 @@ def alias_stubs() -> set[str]:
     return set(runpy.run_path(str(ROOT / "hatch_build.py"))["stubs"](ROOT / "src"))
 
 
-def released_modules() -> list[str]:
-    """Return the name of every module in the baseline commit."""
+def module_names() -> list[str]:
+    """Return the name of every module under src, now or in the baseline commit."""
     files = run(["git", "ls-tree", "-r", "--name-only", f"{BASELINE}:src"], ROOT).splitlines()
-    return [
-        file.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")
-    ]
+    files += [path.relative_to(ROOT / "src").as_posix() for path in (ROOT / "src").rglob("*.py")]
+    paths = {file.removesuffix(".py").removesuffix("/__init__") for file in files if file.endswith(".py")}
+    return sorted(path.replace("/", ".") for path in paths)
 
 
 def build(work_dir: Path) -> Path:
@@ -132,12 +135,12 @@ def smoke_test(venv: Path, source: str, *arguments: str) -> None:
 
 
 def check_imports(venv: Path) -> None:
-    """Import every released module name."""
-    install(venv, "django", "pytest")  # the integrations import them
-    modules = released_modules()
+    """Import every current and released module name."""
+    install(venv, "django", "django-tasks", "pytest")  # the integrations import them
+    modules = module_names()
     (venv.parent / "import_all.py").write_text(IMPORT_ALL.format(modules=modules), encoding="utf-8")
     run([str(venv / "bin/python"), "-I", "import_all.py"], venv.parent)
-    print(f"wheel: imported all {len(modules)} modules of {BASELINE}", flush=True)
+    print(f"wheel: imported all {len(modules)} modules", flush=True)
 
 
 def check_locked(wheel: Path, venv: Path) -> None:
@@ -179,7 +182,8 @@ def check_lowest(wheel: Path, venv: Path, *, every_extra: bool) -> None:
     smoke_test(venv, "lowest dependencies")
     check_imports(venv)
     install(venv, *lowest_pins(), "hypothesis", "psutil", *(EXTRAS_TEST_TOOLS if every_extra else ()), locked=False)
-    tests = sorted(f"tests/{test}" for test in (set(TEST_BY_EXTRA.values()) if every_extra else [HOST_TEST]))
+    selected = {*TEST_BY_EXTRA.values(), SQLALCHEMY_TEST} if every_extra else {HOST_TEST}
+    tests = sorted(f"tests/{test}" for test in selected)
     options = ["-q", "-p", "no:cacheprovider", "-o", "filterwarnings="]  # old libraries make deprecated calls
     print(run([str(venv / "bin/python"), "-m", "pytest", *options, *tests], ROOT, timeout_s=1800), flush=True)
 

@@ -9,7 +9,8 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
-from sqlalchemy import Connection, Engine, NestedTransaction, Pool, SingletonThreadPool, StaticPool, event
+from sqlalchemy import Connection, Engine, NestedTransaction, Pool, StaticPool, event
+from sqlalchemy.pool import SingletonThreadPool
 from sqlalchemy.engine import Transaction
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.orm.session import _sessions
