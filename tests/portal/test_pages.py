@@ -4,6 +4,7 @@ import html
 import json
 import logging
 import re
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from standardwebhooks import Webhook
@@ -264,3 +265,18 @@ def test_catalog_examples_and_deliveries_have_the_event_version(shop):
         assert all("Version 2" in visitor.get(path).text for path in ("/events", f"/endpoints/{endpoint.id}"))
     shop.work()
     assert [headers["redrive-event-version"] for _, headers, _ in shop.hooks.seen] == ["2"]
+
+
+@pytest.mark.slow
+def test_every_link_and_form_keeps_the_account_in_its_query(shop, visitor):
+    endpoint = shop.acme.create(shop.hooks.url("/a"))
+    shop.publish()
+    shop.work()
+    delivery_id = re.search(r"dlv_\w+", visitor.get(f"/endpoints/{endpoint.id}").text)[0]
+    markup = "".join(visitor.get(fill(route, endpoint.id, delivery_id)).text for route in VIEWS)
+    markup += visitor.post(f"/endpoints/{endpoint.id}/secret").text
+    urls = {urlsplit(html.unescape(url)) for url in re.findall(rf'="({MOUNT}/(?!assets/)[^"]*)', markup)}
+    account = visitor.account()
+    assert [url for url in urls if parse_qs(url.query).get("portal_account") != [account]] == []
+    assert "signing" in {url.fragment for url in urls}
+    assert all(f'account" value="{account}"' in form for form in re.findall("<form.*?</form>", markup, re.S))

@@ -64,7 +64,8 @@ class PageContext:
         """Return the URL of a path in the portal, in the tab's account. Parameters that are None are omitted."""
         query = {ACCOUNT_PARAMETER: self.account, **query}
         parameters = urlencode({name: value for name, value in query.items() if value is not None})
-        return f"{mount_path(self.request)}{path}{'?' if parameters else ''}{parameters}"
+        path, hash_sign, fragment = path.partition("#")
+        return f"{mount_path(self.request)}{path}{'?' if parameters else ''}{parameters}{hash_sign}{fragment}"
 
     def current_url(self, account: str | None) -> str:
         """Return the requested URL, in ``account`` if it is set."""
