@@ -113,3 +113,16 @@ def test_connecting_by_name_keeps_the_ssrf_checks(host, addresses, is_requested)
     with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 403 No\r\n\r\n")]) as server:
         asyncio.run(send(Proxy("127.0.0.1", server.port, by_name=True)))
     assert [request.split()[1].decode() for request in server.requests] == [f"{host}:{server.port}"] * is_requested
+
+
+@on_sqlite
+@pytest.mark.parametrize(("status", "remedy"), [(403, "proxy_by_name"), (407, "credentials")])
+def test_refusal_by_the_proxy_names_the_remedy(saas, monkeypatch, status, remedy):
+    saas.app.destinations.add("orders", DestinationSettings(saas.hooks.url("/"), allow_http=True))
+    with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 %d No\r\n\r\n" % status)]) as proxy:
+        settings = {"LEDGER": saas.url, "PROXY": url_of(proxy), "ALERTS": saas.hooks.url("/alerts")}
+        settings |= {"ALLOWED_PRIVATE": "127.0.0.0/8", "ALLOWED_PORTS": str(saas.hooks.port), "ALLOW_HTTP": "true"}
+        for name, value in settings.items():
+            monkeypatch.setenv(f"REDRIVE_{name}", value)
+        assert remedy in run("destination", "test", "orders").err
+        assert remedy in run("check", "--test-alert").err

@@ -40,10 +40,11 @@ _log = logging.getLogger("redrive.alerts")
 
 
 class NoticeResponse(NamedTuple):
-    """The outcome of sending a notice, and a URL's response body, which may quote the URL."""
+    """The outcome of sending a notice, a URL's response body, which may quote the URL, and a failure's remedy."""
 
     outcome: Outcome
     body: bytes = b""
+    hint: str | None = None
 
 
 def describe_outcome(category: str, status: int | None) -> str:
@@ -99,9 +100,9 @@ class NoticeSender:
 
     async def _attempt(self, lease: Lease) -> bool:
         started_at = time.monotonic()
-        outcome = (await self._transport.send(lease)).outcome if lease.payload else _SUPERSEDED
+        outcome, _, hint = await self._transport.send(lease) if lease.payload else NoticeResponse(_SUPERSEDED)
         if outcome.kind not in SUCCESS:
-            cause = describe_outcome(outcome.category.value, outcome.status)
+            cause = describe_outcome(outcome.category.value, outcome.status) + (f"; {hint}" if hint else "")
             _log.warning("%s: could not send an alert notice: %s", to_text("dlv", lease.delivery_id), cause)
         if not outcome.flags & Flag.CLOSED_IN_HANDLER:
             outcome = replace(outcome, message=None, result=None)  # they may quote the notice
@@ -147,4 +148,6 @@ async def _post(webhook: AlertWebhook, lease: Lease) -> NoticeResponse:
     outcome = OutcomeTable().classify(observation, lease.started_at)
     kind = outcome.kind if outcome.kind in (*SUCCESS, OutcomeKind.UNKNOWN) else OutcomeKind.RETRYABLE
     outcome = Outcome(kind, outcome.category, status=outcome.status, retry_after_us=outcome.retry_after_us)
-    return NoticeResponse(outcome, observation.body if isinstance(observation, Response) else b"")
+    if isinstance(observation, Response):
+        return NoticeResponse(outcome, observation.body)
+    return NoticeResponse(outcome, hint=observation.hint)

@@ -36,7 +36,7 @@ def send_test_alert(session: CliSession) -> int:
     if app.alerts is None:
         raise ConfigError("alerts is not set", param="alerts", hint="set alerts in redrive.toml, or REDRIVE_ALERTS")
     target = alert_receiver(app, app.alerts)
-    outcome, body = asyncio.run(send_test_notice(app.ledger, target))
+    outcome, body, hint = asyncio.run(send_test_notice(app.ledger, target))
     if isinstance(target, AlertWebhook):
         receiver, response = str(target), target.redact(body.decode(errors="replace"))[:_MAX_RESPONSE_CHARS]
     else:
@@ -45,6 +45,8 @@ def send_test_alert(session: CliSession) -> int:
     if output.is_table:
         verdict = "accepted" if is_accepted else "did not accept"
         output.line(f"{receiver} {verdict} the test notice: {describe_outcome(category, outcome.status)}")
+        if hint:
+            output.note(f"hint: {hint}")
         if response:
             output.line(verbatim(f"response: {' '.join(response.split())}"))
         if is_accepted:

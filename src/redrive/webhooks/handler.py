@@ -248,7 +248,7 @@ class WebhookHandler:
                 _log.error(
                     "destination %s: nothing was sent because of an error on this host: %s",
                     lease.destination,
-                    observation.detail,
+                    "; ".join(filter(None, (observation.detail, observation.hint))),
                 )
             elif _log.isEnabledFor(logging.DEBUG):
                 _log.debug("delivery to %s failed: %s", lease.destination, observation)

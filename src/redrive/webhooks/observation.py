@@ -58,6 +58,20 @@ class TransportFailure:
     sent: bool
     detail: str = ""
 
+    @property
+    def hint(self) -> str | None:
+        """The operator's remedy, if the proxy caused the failure."""
+        return proxy_hint(self.detail) if self.phase is Phase.PROXY else None
+
+
+def proxy_hint(detail: str) -> str:
+    """Return the remedy for a failure to open a tunnel, given the failure's ``detail``."""
+    if detail == "proxy_407":
+        return "the proxy requires valid credentials; check those in its URL, and percent-encode special characters"
+    if detail.startswith("proxy_4"):
+        return "the proxy must allow this host and port; if it allows only listed host names, set proxy_by_name = true"
+    return "check the proxy setting, and that the proxy is running and can reach this host"
+
 
 @dataclass(frozen=True, slots=True)
 class Response:

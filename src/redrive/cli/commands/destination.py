@@ -316,6 +316,8 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
         session.out.document({"destination": destination.name, **result.as_dict()})
         return 0 if result.delivered else 1
     session.out.line(_describe_test_result(destination.name, result), style="green" if result.delivered else "red")
+    if isinstance(result.observation, TransportFailure) and result.observation.hint:
+        session.out.note(f"hint: {result.observation.hint}")
     if not destination.enabled:
         session.out.note(f"{destination.name} is disabled: deliveries for it are held")
     return 0 if result.delivered else 1
