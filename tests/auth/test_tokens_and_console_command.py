@@ -92,6 +92,7 @@ def test_tokens_are_created_listed_and_revoked() -> None:
     assert "for ada, an operator" in created.err
     (token,) = ok("token", "list", "-o", "json").json["items"]
     assert (token["actor"], token["role"], token["tenants"], token["revoked_at"]) == ("ada", "operator", ["acme"], None)
+    assert token["expires_at"][:10] in created.err
     assert token["event_types"] == ["order.**"]
     assert "order.**" in ok("token", "list").out
     assert f"revoked {token['id']}" in ok("token", "revoke", token["id"], "--reason", "lost").out

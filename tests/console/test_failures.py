@@ -61,6 +61,8 @@ def test_overview_names_a_handler_bug_an_outage_and_a_stuck_tenant(rig: ConsoleR
     ops = rig.browser()
     home = ops.get("/?since=3h").text
     assert sorted(subjects(home)) == ["destination crm", "handler mail", "tenant acme"]
+    for since in ("yesterday", "2 hours ago", "2020-01-01 09:00", "now", "tomorrow"):
+        assert subjects(ops.get("/", params={"since": since}).text) == subjects(home)
     assert mentions(visible(home), "3 failures")
     assert "No action needed" not in home
     assert subjects(ops.get("/handlers/mail").text) == ["handler mail"]

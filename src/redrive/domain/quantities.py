@@ -122,6 +122,8 @@ def parse_rate(value: object) -> tuple[int, int]:
         _refuse_comma(text, "rate")
         message = "not a rate: the number has no period" if is_bare_number(text) else "not a rate"
         raise InvalidInput(message, param="rate", hint="for example 5/s, 100/min, 500/h or 30/10s")
+    if not match["thousands"] and re.fullmatch(r"[1-9][0-9]{0,2}\.[0-9]{3}", match["count"]):
+        raise ambiguous("rate", "the point can mark decimals or thousands", "write the number like 1.5 or 1500")
     with errors_at(param="rate"):
         period_us = parse_duration(period, "the period of the rate")
     count = _amount(match["count"]) * (1000 if match["thousands"] else 1)

@@ -81,6 +81,7 @@ def create(
         session.out.document({"token": secret, **view.as_dict()})
         return 0
     session.out.raw(secret)
+    session.out.note(f"expires {format_time(view.expires_at, session.now())}")
     session.out.note(f"for {view.actor}, {Role.read(view.role).person}; revoke it: redrive token revoke {view.id}")
     return 0
 

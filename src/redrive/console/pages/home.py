@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Sequence
+from datetime import UTC
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
@@ -28,15 +29,16 @@ from redrive.console.pages.redrives import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.instants import is_age
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
-from redrive.domain.values import duration_us
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
 from redrive.insight.health.dead_work import find_unacknowledged
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.ledger.records import PauseView
+from redrive.ledger.times import read_past
 
 _MAX_BLOCKERS: Final = 4
 _CATEGORY_GROUPS: Final = {
@@ -61,7 +63,8 @@ class Headline(NamedTuple):
 def show(visit: UserContext) -> Response:
     """Render the overview page."""
     since = visit.param("since") or "1h"
-    window_us = duration_us(since, "since")
+    now = visit.now
+    window_us = max(1, now - (read_past(since, now, "since", zone=UTC) or 0))
     summary = Overview(visit.app.ledger).brief_summary(tenant=visit.tenant)
     report, health = summary.failures, summary.health
     assert report is not None
@@ -97,6 +100,7 @@ def show(visit: UserContext) -> Response:
         unapproved_count=count_unapproved(recent_replays, visit.now),
         throughput=throughput,
         since=since,
+        period=f"in the {WINDOWS.get(since, f'last {since}')}" if is_age(since) else f"since {since}",
         windows=WINDOWS,
         paused=pause,
         tenants=sorted(visit.actor.tenants or ()),
