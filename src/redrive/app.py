@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -15,7 +16,7 @@ from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
-from redrive.errors import LedgerVersion, NotFound
+from redrive.errors import ConfigError, LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from redrive.cleanup.sweeps import Sweeps
     from redrive.config import alert_target
     from redrive.config import limits as limit_settings
+    from redrive.config.settings import Settings
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
@@ -139,6 +141,13 @@ class Redrive(
 
     _flask_app: object = None
     """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
+    _is_hidden_from_alembic: Callable[[], bool] | None = None
+    """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
+    _is_hosted = False
+    """Whether a web application serves this one, so that its destinations and endpoints follow the configuration."""
+    _has_webhook_settings = False
+    _hosted_settings: tuple[tuple[str, str], Settings | None] | None = None
+    """The configured webhook settings, cached with the (ledger, environment) for which they were read."""
 
     def __init__(
         self,
@@ -314,12 +323,52 @@ class Redrive(
             require_type(allowed, AddressPolicy, "endpoint_address_policy")
         self._endpoint_address_policy = allowed
 
+    def _apply_webhook_settings(self, settings: Settings) -> None:
+        """Override the address rules, proxy and signing options. Refuse to replace the template, and so its signing."""
+        configured, own = settings.endpoint_template, self.endpoint_template
+        if configured is not None and own is not None and configured.spec != own.spec:
+            raise ConfigError(
+                f"the application and {settings.origin('endpoint_template')} define different endpoint templates",
+                param="endpoint_template",
+                hint="templates are not merged; move all of the options to one place",
+            )
+        self.address_policy = settings.addresses(self._address_policy)
+        self.endpoint_address_policy = settings.endpoint_addresses(self.endpoint_address_policy)
+        self.configure_webhooks(
+            secret_keys=settings.secret_keys,
+            signature_formats=settings.signature_formats,
+            endpoint_template=configured,
+            proxy=settings.proxy,
+            proxy_by_name=settings.proxy_by_name if settings.is_set("proxy_by_name") else None,
+        )
+        self._has_webhook_settings = True
+
+    def _with_hosted_settings(self) -> Redrive:
+        """Return the object from which to read webhook settings: in a web application, a configured copy of this one.
+
+        The original stays unchanged, because a command that imports it may select another file or profile.
+        """
+        if not self._is_hosted or self._has_webhook_settings or self.is_sandboxed:
+            return self
+        from redrive.config.hosted import load_webhook_settings
+
+        key, cached = (self.url, self.environment), self._hosted_settings
+        if cached is None or cached[0] != key:
+            cached = self._hosted_settings = key, load_webhook_settings(*key)
+        if (settings := cached[1]) is None:
+            return self
+        app = copy.copy(self)
+        app._apply_webhook_settings(settings)
+        app._secret_keys = self._secret_keys or app._secret_keys  # a worker in this process has only the former
+        return app
+
     @property
     def destinations(self) -> Destinations:
         """The registry of webhook destinations."""
         from redrive.webhooks.destinations import Destinations
 
-        return Destinations(self.ledger, self.address_policy, self.signing, self.endpoint_address_policy)
+        app = self._with_hosted_settings()
+        return Destinations(self.ledger, app.address_policy, app.signing, app.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
@@ -327,13 +376,14 @@ class Redrive(
         from redrive.endpoints.service import Endpoints
 
         def read_config() -> EndpointsConfig:
+            app = self._with_hosted_settings()
             return EndpointsConfig(
                 self.ledger,
-                self.address_policy,
-                self.signing,
-                self.endpoint_template,
+                app.address_policy,
+                app.signing,
+                app.endpoint_template,
                 lambda event: self._event_request([event], None),
-                self.endpoint_address_policy,
+                app.endpoint_address_policy,
             )
 
         return Endpoints(read_config, tenant)

@@ -70,8 +70,8 @@ class Api:
         origin: Public origin, such as ``https://ops.example.com``. Needed only if a proxy rewrites the Host header.
         rate: Request rate limit per caller.
         most_bytes: Maximum request body size. Defaults to 8 MiB or twice the payload limit, whichever is larger.
-        read_config: Apply the ``[recovery]`` table of the configuration file to ``app``, so that replays follow the
-            same rules as on the command line.
+        read_config: Apply the configuration's ``[recovery]`` table and webhook settings, such as ``proxy``, to ``app``,
+            so that replays and test requests follow the same rules as on the command line.
     """
 
     def __init__(
@@ -85,6 +85,7 @@ class Api:
         read_config: bool = True,
     ) -> None:
         if read_config:
+            app._is_hosted = True
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._resolve_actor = resolve_actor

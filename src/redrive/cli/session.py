@@ -124,8 +124,6 @@ class CliSession:
             app, self._is_app_imported = self.load_app(settings.app), True
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
-            app.address_policy = settings.addresses(app.address_policy)
-            app.endpoint_address_policy = settings.endpoint_addresses(app.endpoint_address_policy)
             if settings.is_set("retention"):
                 app.retention = settings.retention
             elif has_default_retention and app.has_explicit_retention:
@@ -155,8 +153,6 @@ class CliSession:
                 environment=settings.environment,
                 worker=settings.worker(),
                 max_payload_bytes=settings.max_payload,
-                address_policy=settings.addresses(),
-                endpoint_address_policy=settings.endpoint_addresses(),
                 retention=settings.retention,
                 limits=settings.limits,
                 schedules=settings.schedules,
@@ -166,15 +162,8 @@ class CliSession:
                 check_schemas=settings.check_schemas,
                 task_defaults={"store_error_message": True} if settings.store_error_message else None,
             )
-        _check_same_template(settings, app)
         app._services = settings.services
-        app.configure_webhooks(
-            secret_keys=settings.secret_keys,
-            signature_formats=settings.signature_formats,
-            endpoint_template=settings.endpoint_template,
-            proxy=settings.proxy,
-            proxy_by_name=settings.proxy_by_name if settings.is_set("proxy_by_name") else None,
-        )
+        app._apply_webhook_settings(settings)
         if settings.default_retention is not None:
             since = settings.default_retention_since
             app.set_default_retention(settings.default_retention, datetime.fromisoformat(since) if since else None)
@@ -298,17 +287,6 @@ def _hint_builder(options: Mapping[str, Any]) -> HintBuilder:
     if program and options.get("app") == implied_app:
         return HintBuilder.from_options({**options, "app": None}, program=program)
     return HintBuilder.from_options(options)
-
-
-def _check_same_template(settings: Settings, app: Redrive) -> None:
-    """Refuse to replace the application's endpoint template, which would change how every endpoint is signed."""
-    configured, own = settings.endpoint_template, app.endpoint_template
-    if configured is not None and own is not None and configured.spec != own.spec:
-        raise ConfigError(
-            f"the application and {settings.origin('endpoint_template')} define different endpoint templates",
-            param="endpoint_template",
-            hint="templates are not merged; move all of the options to one place",
-        )
 
 
 def _reconcile(settings: Settings, app: Redrive) -> Settings:

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import logging
-import os
 
-from redrive.config.settings import load
+from redrive.config.hosted import is_for_ledger, load_hosted
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.ledger import opening
-from redrive.webhooks.secrets import resolve_setting
 
 _log = logging.getLogger("redrive.config")
 
@@ -22,16 +19,10 @@ def with_file_rules(rules: RecoveryRules, ledger: str, environment: str) -> Reco
     Raises:
         ConfigError: The configuration file is invalid.
     """
-    # The host application may define REDRIVE_ variables of its own, which load() would reject.
-    variables = ("REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_LEDGER", "REDRIVE_ENVIRONMENT")
-    settings = load(environ={name: os.environ.get(name, "") for name in variables}, resolve=())
+    settings = load_hosted()
     if not settings.is_set("recovery"):
         return rules
-    configured = resolve_setting(settings.ledger, "ledger")
-    remote = configured.startswith(("http://", "https://"))
-    other_ledger = settings.is_set("ledger") and (remote or not opening.is_same_ledger(configured, ledger))
-    other_environment = settings.is_set("environment") and settings.environment != environment
-    if rules == RecoveryRules() and not other_ledger and not other_environment:
+    if rules == RecoveryRules() and is_for_ledger(settings, ledger, environment):
         return settings.recovery
     combined = rules.tightened_by(settings.recovery)
     if combined != settings.recovery:

@@ -208,8 +208,8 @@ class Console:
             default, users sign in with a token from ``app.tokens``. A synchronous function runs in a thread.
         origin: The console's public origin, such as ``https://ops.example.com``. Required only if a proxy rewrites the
             Host header. An ``https`` origin also marks cookies as ``Secure``.
-        read_config: Apply the ``[recovery]`` table of the configuration file to ``app``, so that replays follow the
-            same rules as on the command line.
+        read_config: Apply the configuration's ``[recovery]`` table and webhook settings, such as ``proxy``, to ``app``,
+            so that replays and test requests follow the same rules as on the command line.
     """
 
     def __init__(
@@ -221,6 +221,7 @@ class Console:
         read_config: bool = True,
     ) -> None:
         if read_config:
+            app._is_hosted = True
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._access = Access(app, resolve_actor, origin)

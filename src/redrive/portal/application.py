@@ -135,6 +135,7 @@ class Portal:
         self._brand = Brand(name, color, logo, back_url, login_url, color_scheme)
         self._access = PortalAccess(app, resolve_tenant, origin)
         self._embedding = Embedding(embed_origins)
+        app._is_hosted = True
         folder = files("redrive.portal") / "static"
         self._assets = {
             "portal.css": ("text/css", self._brand.stylesheet(folder).encode()),

@@ -117,3 +117,16 @@ def test_env_file_with_its_own_filter_still_runs_and_gets_a_warning(migrations, 
     script.write_text(script.read_text().replace("**conf_args", "include_name=None, **conf_args"))
     flask_migrate.upgrade()
     assert "ignore_redrive_tables" in caplog.text
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_check_warns_of_alembic_only_if_the_ledger_is_not_hidden(migrations):
+    def checks():
+        result = current_app.test_cli_runner().invoke(args="redrive check -o json")
+        return {finding["check"] for finding in json.loads(result.stdout)["checks"]}
+
+    flask_migrate.upgrade()
+    assert "alembic" not in checks()
+    script = migrations / "env.py"
+    script.write_text(script.read_text().replace("**conf_args", "include_name=None, **conf_args"))
+    assert "alembic" in checks()

@@ -304,7 +304,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
-    from redrive.ledger import opening
     from redrive.ledger.stats import rollback
     from redrive.webhooks.secret_checks import check_expiry
     from redrive.webhooks.stored_secrets import check_keys
@@ -317,7 +316,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         retention = app.retention
     except RedriveError:  # the default depends on the ledger, whose problem the checks report
         retention = session.settings.default_retention
-    findings = [*opening.run_checks(app.url, app.environment), check_retention(retention), _check_ca_certificates()]
+    findings = [*_check_ledger(session), check_retention(retention), _check_ca_certificates()]
     findings += check_binding(session)
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
@@ -369,6 +368,21 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     ]
     session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows, max_width=_MAX_CHECK_WIDTH)
     return 0 if is_healthy else 1
+
+
+def _check_ledger(session: CliSession) -> list[CheckResult]:
+    """Run the ledger's own checks. Omit the warning about Alembic if the application hides the tables from it."""
+    from redrive.ledger import opening
+
+    app = session.app()
+    findings = list(opening.run_checks(app.url, app.environment))
+    others = [finding for finding in findings if finding.check != "alembic"]
+    if others != findings and session.settings.app is not None:
+        with contextlib.suppress(RedriveError):  # the check of the handlers reports a failed import
+            is_hidden = session.load_app(session.settings.app)._is_hidden_from_alembic
+            if is_hidden is not None and is_hidden():
+                return others
+    return findings
 
 
 def _handler_names(session: CliSession) -> tuple[str, ...] | None:

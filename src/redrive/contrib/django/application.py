@@ -41,6 +41,7 @@ _OPTIONS: Final = inspect.signature(Redrive).parameters.keys() - {"ledger", "env
 class DjangoRedrive(Redrive):
     """An application whose ledger is in a Django database. Writes join that database's ``atomic()`` block, if any."""
 
+    _is_hosted = True
     _sandbox_factory: Final = "redrive.contrib.django.testing:sandbox_for_current_test"
     """The function with which the ``redrive_sandbox`` fixture creates this application's sandbox."""
 

@@ -10,7 +10,7 @@ from flask import Blueprint, Flask, Request, appcontext_pushed
 
 from redrive.app import Redrive
 from redrive.contrib.flask.command import FLASK_COMMAND, RedriveCommand, prepare_child_processes
-from redrive.contrib.flask.migrations import hide_ledger_from_autogenerate
+from redrive.contrib.flask.migrations import hide_ledger_from_autogenerate, is_ledger_hidden
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
 
@@ -47,6 +47,8 @@ class FlaskRedrive:
         if self._should_bind:
             self._bind(app)
         self.jobs._flask_app = app
+        self.jobs._is_hosted = True
+        self.jobs._is_hidden_from_alembic = lambda: is_ledger_hidden(app)
         app.extensions["redrive"] = self
         app.cli.add_command(RedriveCommand(self.jobs))
         prepare_child_processes(self.jobs)

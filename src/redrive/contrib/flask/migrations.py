@@ -20,13 +20,26 @@ def hide_ledger_from_autogenerate(app: Flask) -> None:
         migrate.configure(_add_name_filter)
 
 
+def is_ledger_hidden(app: Flask) -> bool:
+    """Return whether the application uses Flask-Migrate with an ``env.py`` under which redrive's tables are hidden."""
+    try:
+        source = Path(app.extensions["migrate"].directory, "env.py").read_bytes()
+    except (KeyError, OSError):
+        return False
+    return _accepts_name_filter(source) or b"ignore_redrive_tables" in source
+
+
+def _accepts_name_filter(source: bytes) -> bool:
+    return b"configure_args" in source and b"include_name" not in source
+
+
 def _add_name_filter(config: Any) -> Any:
     """Add ``include_name`` to the options that ``env.py`` passes to Alembic, unless that file sets the option."""
     script = Path(config.get_main_option("script_location"), "env.py")
     if not script.is_file():
         return config
     source, options = script.read_bytes(), current_app.extensions["migrate"].configure_args
-    if b"configure_args" in source and b"include_name" not in source:
+    if _accepts_name_filter(source):
         if not isinstance(options.get("include_name"), _LedgerNameFilter):
             options["include_name"] = _LedgerNameFilter(options.get("include_name"))
     elif b"ignore_redrive_tables" not in source:

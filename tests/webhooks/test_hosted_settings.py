@@ -1,0 +1,99 @@
+"""A web application's process uses the webhook settings of the ``redrive`` command."""
+
+import sys
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from flask import Flask
+from tests.support.cli_rig import ok
+from tests.support.portal_rig import Visitor, errors
+from tests.support.scripted_server import ReadRequest, ScriptedServer, Tunnel
+
+from redrive import ConfigError, DestinationSettings, InvalidInput
+from redrive.api import Api
+from redrive.console import Console
+from redrive.contrib.flask import FlaskRedrive
+from redrive.portal import Portal
+from redrive.testing import Sandbox
+
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("saas", ["sqlite"], indirect=True)]
+FILE = Path("redrive.toml")
+
+
+def init_flask(app):
+    FlaskRedrive(app).init_app(Flask("shop"))
+
+
+@pytest.fixture
+def app(saas, tmp_path, monkeypatch):
+    """An application whose webhook settings are all in the file."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("REDRIVE_HOST_APPLICATION_OPTION", "1")
+    FILE.write_text(f"""
+        allowed_private = ["127.0.0.0/8"]
+        allowed_ports = [{saas.hooks.port}]
+        allow_http = true
+        secret_keys = ["env:REDRIVE_SECRET_KEY"]
+        signature_formats.legacy.header = "X-Legacy"
+        endpoint_template.signatures = ["legacy"]
+    """)
+    with closing(saas.application(address_policy=None, secret_keys=None)) as app:
+        yield app
+
+
+@pytest.mark.parametrize("mount", [Console, Api, partial(Portal, name="Shop"), init_flask])
+def test_request_uses_the_configured_proxy_addresses_and_signature(saas, app, mount):
+    with ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
+        FILE.write_text(FILE.read_text() + f'proxy = "127.0.0.1:{proxy.port}"')
+        mount(app)
+        endpoint = app.endpoints("acme").create(saas.hooks.url("/"))
+        assert app.destinations.test(endpoint.id, tenant="acme").delivered
+    [(_, headers, _)] = saas.hooks.seen
+    assert proxy.connections == 1
+    assert "x-legacy" in map(str.lower, headers)
+
+
+@pytest.mark.parametrize(("rule", "faulty_fields"), [("", []), ("endpoint_allowed_private = []", ["url"])])
+def test_portal_follows_the_address_rules(saas, app, rule, faulty_fields):
+    FILE.write_text(FILE.read_text() + rule)
+    assert list(errors(Visitor(app).post("/endpoints/new", url=saas.hooks.url("/")))) == faulty_fields
+
+
+@pytest.mark.parametrize("line", ['environment = "other"', 'ledger = "sqlite:///other.db"', 'ledger = "env:UNSET"'])
+def test_only_the_proxy_of_another_ledger_applies(saas, app, monkeypatch, line):
+    FILE.write_text(FILE.read_text() + line)
+    settings = DestinationSettings(saas.hooks.url("/"), allow_http=True)
+    with ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
+        monkeypatch.setenv("REDRIVE_PROXY", f"127.0.0.1:{proxy.port}")
+        Console(app)
+        with pytest.raises(InvalidInput):
+            app.destinations.add("orders", settings)
+        app.address_policy = saas.app.address_policy
+        app.destinations.add("orders", settings)
+        assert app.destinations.test("orders").delivered
+    assert proxy.connections == 1
+
+
+def test_command_with_another_file_inherits_nothing_from_the_default_file(saas, app, monkeypatch):
+    Console(app)
+    app.endpoints("acme").create(saas.hooks.url("/"))
+    monkeypatch.delenv("REDRIVE_HOST_APPLICATION_OPTION")
+    monkeypatch.setitem(sys.modules, "hosted_shop", SimpleNamespace(app=app))
+    monkeypatch.syspath_prepend(Path.cwd())
+    Path("other.toml").write_text("endpoint_template.max_endpoints = 3")
+    ok("--config", "other.toml", "--app", "hosted_shop:app", "destination", "list")
+    with pytest.raises(InvalidInput):
+        app.destinations.add("orders", DestinationSettings(saas.hooks.url("/"), allow_http=True))
+
+
+def test_invalid_file_stops_requests_but_not_a_sandbox(app):
+    FILE.write_text("proxy = 1")
+    init_flask(app)
+    with pytest.raises(ConfigError):
+        app.destinations.test("orders")
+    with Sandbox(app) as sandbox:
+        sandbox.inbox()
+        assert app.destinations.test("inbox-1").delivered
