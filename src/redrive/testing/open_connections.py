@@ -10,10 +10,10 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from sqlalchemy import Connection, Engine, NestedTransaction, Pool, StaticPool, event
-from sqlalchemy.pool import SingletonThreadPool
 from sqlalchemy.engine import Transaction
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.orm.session import _sessions
+from sqlalchemy.pool import SingletonThreadPool
 
 from redrive.ledger import opening
 from redrive.process.shared_loop import run_in_shared_loop
