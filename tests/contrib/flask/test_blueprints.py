@@ -85,5 +85,5 @@ def test_large_export_is_complete_and_a_failed_one_raises():
         save_request_body()
         with call_asgi(StreamingResponse([b"x" * MAX_IN_MEMORY] * 2), "") as response:
             assert sum(map(len, response.response)) == 2 * MAX_IN_MEMORY
-        with pytest.raises(KeyError):
+        with pytest.RaisesGroup(KeyError, allow_unwrapped=True):  # older Starlette wraps it
             call_asgi(StreamingResponse(failing()), "")
