@@ -144,10 +144,10 @@ class Redrive(
     _is_hidden_from_alembic: Callable[[], bool] | None = None
     """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
     _is_hosted = False
-    """Whether a web application serves this one, so that its destinations and endpoints follow the configuration."""
+    """Whether a web application serves this one, so that its test requests use the configured proxy."""
     _has_webhook_settings = False
-    _hosted_settings: tuple[tuple[str, str], Settings | None] | None = None
-    """The configured webhook settings, cached with the (ledger, environment) for which they were read."""
+    _hosted_settings: tuple[tuple[str, str, bool], Settings | None] | None = None
+    """The configured webhook settings, cached with the ledger, the environment and whether Flask is in use."""
 
     def __init__(
         self,
@@ -347,14 +347,18 @@ class Redrive(
         """Return the object from which to read webhook settings: in a web application, a configured copy of this one.
 
         The original stays unchanged, because a command that imports it may select another file or profile.
+        Without the Flask extension, only the proxy applies: the file's address rules could open private networks to the
+        customers of an existing portal.
         """
         if not self._is_hosted or self._has_webhook_settings or self.is_sandboxed:
             return self
-        from redrive.config.hosted import load_webhook_settings
+        from redrive.config.hosted import load_proxy_settings, load_webhook_settings
 
-        key, cached = (self.url, self.environment), self._hosted_settings
+        is_flask = self._flask_app is not None
+        key, cached = (self.url, self.environment, is_flask), self._hosted_settings
         if cached is None or cached[0] != key:
-            cached = self._hosted_settings = key, load_webhook_settings(*key)
+            settings = load_webhook_settings(self.url, self.environment) if is_flask else load_proxy_settings()
+            cached = self._hosted_settings = key, settings
         if (settings := cached[1]) is None:
             return self
         app = copy.copy(self)

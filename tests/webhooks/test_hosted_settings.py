@@ -44,11 +44,10 @@ def app(saas, tmp_path, monkeypatch):
         yield app
 
 
-@pytest.mark.parametrize("mount", [Console, Api, partial(Portal, name="Shop"), init_flask])
-def test_request_uses_the_configured_proxy_addresses_and_signature(saas, app, mount):
+def test_flask_uses_the_configured_proxy_addresses_and_signature(saas, app):
     with ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
         FILE.write_text(FILE.read_text() + f'proxy = "127.0.0.1:{proxy.port}"')
-        mount(app)
+        init_flask(app)
         endpoint = app.endpoints("acme").create(saas.hooks.url("/"))
         assert app.destinations.test(endpoint.id, tenant="acme").delivered
     [(_, headers, _)] = saas.hooks.seen
@@ -59,16 +58,23 @@ def test_request_uses_the_configured_proxy_addresses_and_signature(saas, app, mo
 @pytest.mark.parametrize(("rule", "faulty_fields"), [("", []), ("endpoint_allowed_private = []", ["url"])])
 def test_portal_follows_the_address_rules(saas, app, rule, faulty_fields):
     FILE.write_text(FILE.read_text() + rule)
+    init_flask(app)
     assert list(errors(Visitor(app).post("/endpoints/new", url=saas.hooks.url("/")))) == faulty_fields
 
 
-@pytest.mark.parametrize("line", ['environment = "other"', 'ledger = "sqlite:///other.db"', 'ledger = "env:UNSET"'])
-def test_only_the_proxy_of_another_ledger_applies(saas, app, monkeypatch, line):
+OTHER_LEDGERS = ('environment = "other"', 'ledger = "sqlite:///other.db"', 'ledger = "env:UNSET"')
+
+
+@pytest.mark.parametrize(
+    ("mount", "line"),
+    [(Console, ""), (Api, ""), (partial(Portal, name="Shop"), ""), *((init_flask, line) for line in OTHER_LEDGERS)],
+)
+def test_only_the_proxy_applies_to_a_plain_mount_or_another_ledger(saas, app, monkeypatch, mount, line):
     FILE.write_text(FILE.read_text() + line)
     settings = DestinationSettings(saas.hooks.url("/"), allow_http=True)
     with ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
         monkeypatch.setenv("REDRIVE_PROXY", f"127.0.0.1:{proxy.port}")
-        Console(app)
+        mount(app)
         with pytest.raises(InvalidInput):
             app.destinations.add("orders", settings)
         app.address_policy = saas.app.address_policy
@@ -78,7 +84,7 @@ def test_only_the_proxy_of_another_ledger_applies(saas, app, monkeypatch, line):
 
 
 def test_command_with_another_file_inherits_nothing_from_the_default_file(saas, app, monkeypatch):
-    Console(app)
+    init_flask(app)
     app.endpoints("acme").create(saas.hooks.url("/"))
     monkeypatch.delenv("REDRIVE_HOST_APPLICATION_OPTION")
     monkeypatch.setitem(sys.modules, "hosted_shop", SimpleNamespace(app=app))
@@ -97,3 +103,9 @@ def test_invalid_file_stops_requests_but_not_a_sandbox(app):
     with Sandbox(app) as sandbox:
         sandbox.inbox()
         assert app.destinations.test("inbox-1").delivered
+
+
+def test_invalid_file_does_not_stop_a_mounted_portal(saas, app):
+    FILE.write_text("unknown_setting = 1")
+    assert not errors(Visitor(saas.app).post("/endpoints/new", url=saas.hooks.url("/")))
+    assert len(saas.app.endpoints("acme").list()) == 1

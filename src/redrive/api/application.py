@@ -70,7 +70,7 @@ class Api:
         origin: Public origin, such as ``https://ops.example.com``. Needed only if a proxy rewrites the Host header.
         rate: Request rate limit per caller.
         most_bytes: Maximum request body size. Defaults to 8 MiB or twice the payload limit, whichever is larger.
-        read_config: Apply the configuration's ``[recovery]`` table and webhook settings, such as ``proxy``, to ``app``,
+        read_config: Apply the configuration's ``[recovery]`` table and ``proxy`` to ``app``,
             so that replays and test requests follow the same rules as on the command line.
     """
 

@@ -7,7 +7,7 @@ import os
 from typing import Final
 
 from redrive.config.settings import ADDRESS_SETTINGS, ENDPOINT_ADDRESS_SETTINGS, Settings, env_var_name, load
-from redrive.errors import RedriveError
+from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.webhooks.secrets import resolve_setting
 
@@ -50,5 +50,20 @@ def load_webhook_settings(ledger: str, environment: str) -> Settings | None:
     if names and not is_for_ledger(settings, ledger, environment):
         _log.warning("ignoring %s, because the configuration names another ledger or environment", ", ".join(names))
         names = []
-    origins = {name: settings.origin(name) for name in (*names, *filter(settings.is_set, _PROXY_SETTINGS))}
+    return _select(settings, *names, *_PROXY_SETTINGS)
+
+
+def load_proxy_settings() -> Settings | None:
+    """Return the configured proxy settings, or None if there are none or the configuration is invalid."""
+    try:
+        return _select(load_hosted(*_PROXY_SETTINGS), *_PROXY_SETTINGS)
+    except ConfigError as exc:
+        if exc.param in _PROXY_SETTINGS:
+            raise
+        _log.warning("test requests use no configured proxy, because the configuration is invalid: %s", exc)
+        return None
+
+
+def _select(settings: Settings, *names: str) -> Settings | None:
+    origins = {name: settings.origin(name) for name in names if settings.is_set(name)}
     return Settings(**{name: getattr(settings, name) for name in origins}, origins=origins) if origins else None

@@ -208,7 +208,7 @@ class Console:
             default, users sign in with a token from ``app.tokens``. A synchronous function runs in a thread.
         origin: The console's public origin, such as ``https://ops.example.com``. Required only if a proxy rewrites the
             Host header. An ``https`` origin also marks cookies as ``Secure``.
-        read_config: Apply the configuration's ``[recovery]`` table and webhook settings, such as ``proxy``, to ``app``,
+        read_config: Apply the configuration's ``[recovery]`` table and ``proxy`` to ``app``,
             so that replays and test requests follow the same rules as on the command line.
     """
 
