@@ -27,7 +27,6 @@ from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
-from redrive.runtime.embedded import EmbeddedWorker, logging_failure
 from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, EngineBinding, sharing_engine
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
@@ -63,6 +62,7 @@ if TYPE_CHECKING:
     from redrive.recovery.plans import Plans
     from redrive.recovery.recoveries import Recoveries
     from redrive.recovery.releases import Releases
+    from redrive.runtime import embedded
     from redrive.runtime.backlog import BurstResult
     from redrive.runtime.sweep_handlers import CleanupPolicies
     from redrive.scheduling.schedules import Schedules
@@ -74,6 +74,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
 else:
     alert_target = DeferredModule("redrive.config.alert_target")
+    embedded = DeferredModule("redrive.runtime.embedded")
     limit_settings = DeferredModule("redrive.config.limits")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
@@ -179,7 +180,7 @@ class Redrive(
         proxy_by_name: bool = False,
     ) -> None:
         self._is_ledger_unspecified = ledger is UNSPECIFIED_LEDGER
-        self._embedded_workers: set[EmbeddedWorker] = set()
+        self._embedded_workers: set[embedded.EmbeddedWorker] = set()
         super().__init__(
             str(ledger) if self._is_ledger_unspecified else ledger,
             environment=environment,
@@ -607,10 +608,10 @@ class Redrive(
 
             return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
 
-        with logging_failure(), selecting_pools(self, pool), sharing_engine():
+        with embedded.logging_failure(), selecting_pools(self, pool), sharing_engine():
             if until_idle or burst:
                 return await work(stop)
-            self._embedded_workers.add(worker := EmbeddedWorker(is_suspended=self._leaves_jobs_to_sandbox()))
+            self._embedded_workers.add(worker := embedded.EmbeddedWorker(is_suspended=self._leaves_jobs_to_sandbox()))
             try:
                 await worker.run(work, stop or asyncio.Event())
             finally:

@@ -13,7 +13,6 @@ from redrive.ledger.tx import Tx
 from redrive.operations.batches import Batches
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.deferred_import import DeferredModule
-from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 
@@ -146,6 +145,8 @@ class Batch(ReportsWrongTypes):
 
 
 def _restore(results: list[MemberResult], task: Task[..., Any] | str | None, only_successful: bool) -> Iterator[Any]:
+    from redrive.producer.batch_results import return_values
+
     if task is None or isinstance(task, str):
         return return_values(results, task, only_successful)
     _ = task._returns.results  # raises if the task does not store results

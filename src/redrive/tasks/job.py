@@ -9,7 +9,6 @@ from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
 
-from redrive.domain.text_values import as_text
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job
 
@@ -56,6 +55,8 @@ class ReturnValue:
         try:
             return self._codec.dump(value)
         except PayloadInvalid:  # the job has already run, so rejecting the value would lose it
+            from redrive.domain.text_values import as_text
+
             return self._codec.dump(json.loads(json.dumps(value, default=as_text, allow_nan=False)))
 
     def load(self, stored: object) -> Any:
