@@ -126,6 +126,7 @@ TABLES = (
     "signature_formats",
     "endpoint_template",
     "portal_options",
+    "services",
 )
 """Settings that only a file can have."""
 

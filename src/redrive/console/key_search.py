@@ -20,7 +20,7 @@ from redrive.ledger.records import DeliveryView
 _MAX_INLINE_DESTINATIONS: Final = 2_000
 """Number of registered destinations, as an estimate of the tenants, above which the search runs in the background."""
 _PAGE: Final = 50
-_SCAN_ROWS: Final = 20_000
+_SCAN_ROWS: Final = 5_000
 """Deliveries scanned per statement."""
 _SCAN_LIMIT_S: Final = 10.0
 _BRIEF_WAIT_S: Final = 0.15

@@ -40,6 +40,7 @@ from redrive.portal.access import Customer, PortalAccess, ResolveTenant
 from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
 from redrive.portal.embedding import Embedding, is_framed
+from redrive.process.argument_types import constructor_reports_wrong_types
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -93,6 +94,7 @@ VIEWS: Final[Mapping[str, View]] = {
 _VIEW_PATTERNS: Final = tuple(compile_path(path)[0] for path in VIEWS)
 
 
+@constructor_reports_wrong_types
 class Portal:
     """The pages on which customers manage their webhooks, as an ASGI application that mounts at any path.
 

@@ -33,6 +33,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import pool_of
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.shared_loop import run_in_shared_loop
+from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
 from redrive.tasks.arguments import split_tags
 from redrive.tasks.task import Task
@@ -148,6 +149,7 @@ class Sandbox(ReportsWrongTypes):
 
     def _start(self, stack: contextlib.ExitStack) -> None:
         """Switch the application to a new ledger, and add the steps that undo this to ``stack``."""
+        require_unix("a sandbox")
         app = self.app
         self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="redrive-testing-")))
         database_url = re.sub(r"^sqlite\+\w+:", "sqlite:", self._given or "sqlite://")
