@@ -121,8 +121,8 @@ class DeclaredServices:
                     settings, rules = previous, replace(stored_rules, job_types=(), is_declared=False)
                 else:
                     continue
-                kept = [] if previous is None else self._kept_filters(tx, name, previous.event_types)
-                settings = replace(settings, event_types=tuple(sorted({*rules.job_types, *kept})))
+                kept_filters = [] if previous is None else self._kept_filters(tx, name, previous.event_types)
+                settings = replace(settings, event_types=tuple(sorted({*rules.job_types, *kept_filters})))
             if (settings, rules) != (previous, stored_rules):
                 yield ServiceChange(name, row, previous, settings, rules)
 
