@@ -320,6 +320,21 @@ def create_app():
     Session.configure(bind=engine)
     jobs.bind(engine)
 """
+LOCAL_IMPORT = """
+import redrive
+jobs = redrive.Redrive()
+
+def create_app():
+    import sqlalchemy
+    jobs.bind(sqlalchemy.create_engine("sqlite:///shop.db"))
+"""
+SEPARATE_MODULE = """
+import db, redrive
+jobs = redrive.Redrive()
+
+def create_app():
+    jobs.bind(db.engine)
+"""
 
 
 @pytest.mark.full
@@ -346,7 +361,7 @@ def test_commands_and_their_children_follow_a_factory(tmp_path, database):
 
 
 @pytest.mark.slow
-@pytest.mark.full_except("unbound")
+@pytest.mark.full_except("local_import")
 @pytest.mark.parametrize(
     ("source", "options", "warns"),
     [
@@ -354,10 +369,12 @@ def test_commands_and_their_children_follow_a_factory(tmp_path, database):
         pytest.param(FACTORY + "create_app()", "", False, id="bound"),
         pytest.param(FACTORY.replace("Redrive()", "Redrive('sqlite:///redrive.db')"), "", False, id="url"),
         pytest.param(FACTORY, "--ledger sqlite:///redrive.db", False, id="setting"),
-        pytest.param("import redrive\njobs = redrive.Redrive()", "", False, id="no_sqlalchemy"),
+        pytest.param(LOCAL_IMPORT, "", True, id="local_import"),
+        pytest.param(SEPARATE_MODULE, "", True, id="separate_module"),
     ],
 )
-def test_commands_warn_if_a_sqlalchemy_application_has_chosen_no_ledger(tmp_path, source, options, warns):
+def test_commands_warn_if_an_application_has_chosen_no_ledger(tmp_path, source, options, warns):
+    (tmp_path / "db.py").write_text("import sqlalchemy\nengine = sqlalchemy.create_engine('sqlite:///shop.db')")
     (tmp_path / "shop.py").write_text(source)
     env = {**os.environ, "SHOP_DATABASE": "sqlite:///redrive.db"}
     for words in ("init", "worker --burst", "check"):

@@ -17,7 +17,7 @@ SHOP = """
 import logging, os, time
 from redrive import Redrive
 
-app = Redrive()
+app = Redrive("sqlite:///redrive.db")
 
 def record(text):
     with open("events", "a") as file:
