@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import copy
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,7 +15,7 @@ from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
-from redrive.errors import ConfigError, LedgerVersion, NotFound
+from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
@@ -43,7 +42,7 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policies.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
-    from redrive.config import alert_target
+    from redrive.config import alert_target, webhook_settings
     from redrive.config import limits as limit_settings
     from redrive.config.settings import Settings
     from redrive.doctor.diagnosis import Diagnosis
@@ -76,6 +75,7 @@ else:
     alert_target = DeferredModule("redrive.config.alert_target")
     embedded = DeferredModule("redrive.runtime.embedded")
     limit_settings = DeferredModule("redrive.config.limits")
+    webhook_settings = DeferredModule("redrive.config.webhook_settings")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 _RETENTION_NOTE = (
@@ -324,55 +324,12 @@ class Redrive(
             require_type(allowed, AddressPolicy, "endpoint_address_policy")
         self._endpoint_address_policy = allowed
 
-    def _apply_webhook_settings(self, settings: Settings) -> None:
-        """Override the address rules, proxy and signing options. Refuse to replace the template, and so its signing."""
-        configured, own = settings.endpoint_template, self.endpoint_template
-        if configured is not None and own is not None and configured.spec != own.spec:
-            raise ConfigError(
-                f"the application and {settings.origin('endpoint_template')} define different endpoint templates",
-                param="endpoint_template",
-                hint="templates are not merged; move all of the options to one place",
-            )
-        self.address_policy = settings.addresses(self._address_policy)
-        self.endpoint_address_policy = settings.endpoint_addresses(self.endpoint_address_policy)
-        self.configure_webhooks(
-            secret_keys=settings.secret_keys,
-            signature_formats=settings.signature_formats,
-            endpoint_template=configured,
-            proxy=settings.proxy,
-            proxy_by_name=settings.proxy_by_name if settings.is_set("proxy_by_name") else None,
-        )
-        self._has_webhook_settings = True
-
-    def _with_hosted_settings(self) -> Redrive:
-        """Return the object from which to read webhook settings: in a web application, a configured copy of this one.
-
-        The original stays unchanged, because a command that imports it may select another file or profile.
-        Without the Flask extension, only the proxy applies: the file's address rules could open private networks to the
-        customers of an existing portal.
-        """
-        if not self._is_hosted or self._has_webhook_settings or self.is_sandboxed:
-            return self
-        from redrive.config.hosted import load_proxy_settings, load_webhook_settings
-
-        is_flask = self._flask_app is not None
-        key, cached = (self.url, self.environment, is_flask), self._hosted_settings
-        if cached is None or cached[0] != key:
-            settings = load_webhook_settings(self.url, self.environment) if is_flask else load_proxy_settings()
-            cached = self._hosted_settings = key, settings
-        if (settings := cached[1]) is None:
-            return self
-        app = copy.copy(self)
-        app._apply_webhook_settings(settings)
-        app._secret_keys = self._secret_keys or app._secret_keys  # a worker in this process has only the former
-        return app
-
     @property
     def destinations(self) -> Destinations:
         """The registry of webhook destinations."""
         from redrive.webhooks.destinations import Destinations
 
-        app = self._with_hosted_settings()
+        app = webhook_settings.with_hosted_settings(self)
         return Destinations(self.ledger, app.address_policy, app.signing, app.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
@@ -381,7 +338,7 @@ class Redrive(
         from redrive.endpoints.service import Endpoints
 
         def read_config() -> EndpointsConfig:
-            app = self._with_hosted_settings()
+            app = webhook_settings.with_hosted_settings(self)
             return EndpointsConfig(
                 self.ledger,
                 app.address_policy,

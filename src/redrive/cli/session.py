@@ -116,6 +116,7 @@ class CliSession:
             hint = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
             raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
         from redrive.app import Redrive
+        from redrive.config.webhook_settings import apply_webhook_settings
         from redrive.runtime.task_defaults import store_error_messages_by_default
 
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *ADDRESS_SETTINGS)))
@@ -163,7 +164,7 @@ class CliSession:
                 task_defaults={"store_error_message": True} if settings.store_error_message else None,
             )
         app._services = settings.services
-        app._apply_webhook_settings(settings)
+        apply_webhook_settings(app, settings)
         if settings.default_retention is not None:
             since = settings.default_retention_since
             app.set_default_retention(settings.default_retention, datetime.fromisoformat(since) if since else None)
