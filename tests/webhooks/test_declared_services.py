@@ -144,8 +144,9 @@ def test_adoption_must_state_customised_settings(saas, cli, tmp_path):
     add_internal(saas, timeouts=Timeouts(total=120), policy=replace(WEBHOOKS, max_attempts=7, jitter="none"))
     for command in ("init", "check", "worker --burst"):
         refused = cli(JOBS, command, partial(call, cwd=tmp_path) if "worker" in command else run)
-        assert (refused.code != 0, 'timeout = "2m"' in refused.out + refused.err) == (True, True)
-    lines = "\n".join(re.findall(r'\w+ = [\w"]+', cli(JOBS, "init", run).err))
+        assert refused.code != 0
+        assert 'timeout = "2m"' in (refused.out + refused.err).splitlines()
+    lines = cli(JOBS, "check", run).out.rpartition(":\n")[2]
     assert "max_attempts 7 -> 24" in cli(JOBS + lines.replace("7", "24")).err
     assert saas.app.destinations.get("jobs").settings.timeouts.total == 120
 

@@ -357,17 +357,22 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         limit = None if rollback_limit is None else rollback_limit._asdict()
         session.out.document({"ok": is_healthy, "checks": results, "rollback": limit})
         return 0 if is_healthy else 1
-    rows = [
-        (
-            check_result.check,
-            session.out.format_state(check_result.state),
-            check_result.value,
-            offer_other_ledger(check_result.advice or ""),
-        )
-        for check_result in findings
-    ]
-    session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows, max_width=_MAX_CHECK_WIDTH)
+    _print_findings(session, findings)
     return 0 if is_healthy else 1
+
+
+def _print_findings(session: CliSession, findings: Sequence[CheckResult]) -> None:
+    """Print the table of checks. Advice of several lines follows the table, so that the lines can be pasted."""
+    rows, lines_below = [], []
+    for finding in findings:
+        advice = offer_other_ledger(finding.advice or "")
+        if "\n" in advice:
+            lines_below += ["", *f"{finding.check}: {advice}".split("\n")]
+            advice = "see below"
+        rows.append((finding.check, session.out.format_state(finding.state), finding.value, advice))
+    session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows, max_width=_MAX_CHECK_WIDTH)
+    for line in lines_below:
+        session.out.line(line)
 
 
 def _check_ledger(session: CliSession) -> list[CheckResult]:
