@@ -19,6 +19,7 @@ from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.migrate import check_running
+from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
 from redrive.process.deferred_import import import_deferred_modules
@@ -244,7 +245,11 @@ async def _work(
             children.running(worker, stop),
             consumers.running(stop),
         ):
-            await worker.run(Maintenance(tasks, app.random), until_idle=until_idle, linger_s=linger_s)
+            try:
+                await worker.run(Maintenance(tasks, app.random), until_idle=until_idle, linger_s=linger_s)
+            finally:
+                if not app.is_sandboxed:
+                    worker.keep_leftover_leases(partial(open_ledger, app.place, app.environment, app._clock))
     return worker
 
 

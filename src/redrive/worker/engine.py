@@ -36,6 +36,7 @@ from redrive.worker.failures import FailureStreak
 from redrive.worker.hang_monitor import HangMonitor
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
+from redrive.worker.leftover_threads import keep_leases
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_priority import PoolPriority
@@ -628,6 +629,11 @@ class Worker:
         worker_report = self.tally.drain_report()
         if worker_report is not None:
             await self._ledger.report(self.number, worker_report, self._settings.breaker)
+
+    def keep_leftover_leases(self, open_ledger: Callable[[], Ledger]) -> None:
+        """Keep the leases of the threads that are still running after :meth:`run` has ended."""
+        limit_s = max(self._max_handler_s, DEFAULT_BLOCK_LIMIT_S)
+        keep_leases(self._slots.abandoned, open_ledger, self.number, self._settings.lease_s, limit_s)
 
     async def _shut_down(self, tasks: set[asyncio.Task[None]], drain_deadline: float, *, recorded: bool) -> None:
         """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.

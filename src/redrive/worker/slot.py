@@ -96,4 +96,4 @@ class RunningAttempt(LeaseGuard):
 
     def holds(self) -> bool:
         """Return whether the lease is certainly valid. A worker that was suspended past its expiry must not send."""
-        return not self.lost and lease_clock() < self.valid_until and self.occupied is None
+        return not self.lost and lease_clock() < self.valid_until and self.occupied is None and not self.dropped

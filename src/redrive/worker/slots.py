@@ -87,6 +87,8 @@ class Slots:
         self.running: dict[LeaseKey, RunningAttempt] = {}
         self.stuck = StuckAttempts(handlers, count)
         """The attempts that are still running after their timeout."""
+        self.abandoned: list[RunningAttempt] = []
+        """The attempts that outlasted the drain."""
         self.freed = asyncio.Event()
         self._low_water_reached = asyncio.Event()
         self._low_water_mark = 0
@@ -231,8 +233,8 @@ class Slots:
                 self._release(entry, running_s(entry))
 
     async def abandon(self, within_s: float) -> None:
-        """Cancel all attempts and let their leases expire. Wait up to ``within_s`` seconds for the tasks."""
-        entries = list(self.running.values())
+        """Cancel all attempts without recording outcomes. Wait up to ``within_s`` seconds for the tasks."""
+        entries = self.abandoned = list(self.running.values())
         for entry in entries:
             entry.drop()
         if tasks := [entry.task for entry in entries if entry.task is not None]:
