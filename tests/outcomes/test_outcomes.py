@@ -18,8 +18,8 @@ from redrive import Redrive
 
 pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69, 80)}
-"""0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 56, for one
-tenant's errors in 80, and for one tenant's shorter period in 136. Seed 41 has a declared service."""
+"""0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 56 and for one
+tenant's shorter period in 136. Seed 41 has a declared service, and 80 has one tenant's backlog of failing HTTP jobs."""
 SLOWED_POLLS_S = 40
 """The simulation polls rarely, so even an idle worker may need this long to start the first job of a type."""
 
