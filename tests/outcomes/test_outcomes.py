@@ -17,9 +17,9 @@ from tests.support.services.needs import ROOT
 from redrive import Redrive
 
 pytestmark = pytest.mark.slow
-DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69, 80)}
+DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69,)}
 """0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 56 and for one
-tenant's shorter period in 136. Seed 41 has a declared service, and 80 has one tenant's backlog of failing HTTP jobs."""
+tenant's shorter period in 136. Seed 41 has a declared service."""
 SLOWED_POLLS_S = 40
 """The simulation polls rarely, so even an idle worker may need this long to start the first job of a type."""
 
@@ -40,13 +40,26 @@ def observe(scenario, url):
     return json.loads(process.stdout)
 
 
-@pytest.mark.parametrize(("url", "seed"), cases(DEFAULT_SEEDS), indirect=["url"])
-def test_harm_is_announced_and_spares_other_tenants(url, seed):
-    scenario = generate(seed)
+def assert_no_violations(scenario, url):
     judge = Judge(scenario, **observe(scenario, url))
     if violations := judge.violations():
         lines = [f"{rule}: {violation}" for rule, violation in violations.items()]
         pytest.fail("\n".join([*lines, str(scenario), judge.timeline()]), pytrace=False)
+
+
+@pytest.mark.parametrize(("url", "seed"), cases(DEFAULT_SEEDS), indirect=["url"])
+def test_harm_is_announced_and_spares_other_tenants(url, seed):
+    assert_no_violations(generate(seed), url)
+
+
+@pytest.mark.full_except("postgres")
+def test_one_tenants_failing_backlog_does_not_stop_the_same_type_for_others(url):
+    fault = Fault("http", "errors", 120, math.inf, tenant="acme")
+    scenario = Scenario(0, "incident", "http", end=480, faults=[fault])
+    scenario.add_jobs(Flow("http", "acme", "sync"), fault.start, 600)
+    for at in range(10, scenario.end - 15, 50):
+        scenario.add_jobs(Flow("http", "globex", "sync"), at)
+    assert_no_violations(scenario, url)
 
 
 def play_beside_short_jobs(scenario, url, start):
