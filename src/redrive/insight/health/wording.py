@@ -100,10 +100,12 @@ def no_worker() -> Wording:
 
 
 def unserved(group: BacklogGroup, pool: str | None) -> Wording:
-    summary = f"no running worker executes handler {group.handler} with envelope version {group.envelope_version}"
+    handler = f"handler {group.handler} with envelope version {group.envelope_version}"
     if pool is None:
+        summary = f"no running worker executes {handler}"
         return Wording(summary, "start one whose application has that handler", worker_command(()))
-    return Wording(f"{summary} in pool {pool}", "start one", worker_command([pool]))
+    summary = f"no running worker executes the waiting work in pool {pool}, such as {handler}"
+    return Wording(summary, "start one", worker_command([pool]))
 
 
 def imported_differently(group: BacklogGroup, worker_name: str) -> Wording:
