@@ -24,6 +24,7 @@ from redrive.ledger.postgres.connect import (
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
 from redrive.process.greenlets import GreenletLimit
+from redrive.process.idle_timer import IdleTimer
 from redrive.process.threads import DaemonExecutor
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ BUSY_REQUESTS: Final = 20
 """Requests within one second that make a process busy. An idle worker makes about three."""
 BUSY_S: Final = 30.0
 """Seconds for which a process stays busy, and keeps its additional connections."""
+SURPLUS_S: Final = 2.0
+"""Seconds for which a busy pool keeps idle connections beyond its usual number, which its threads would reopen."""
 SHARED_WAIT_S: Final = 0.02
 """Seconds that a request waits for the shared connection before it opens another."""
 REFUSED_BACKOFF_S: Final = 2.0
@@ -116,6 +119,7 @@ class Connections:
         self._idle: list[tuple[PostgresSession, float]] = []
         """Idle connections, each with the time of its last use. The most recent is last."""
         self._in_use = 0
+        self._surplus_timer = IdleTimer()
         self._greenlet_limit = GreenletLimit(GREENLET_CONNECTIONS, GREENLET_WAIT_S)
         self._changed = threading.Condition(threading.Lock())
         self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
@@ -228,24 +232,32 @@ class Connections:
 
     def _release(self, session: PostgresSession) -> None:
         """Return a connection to the pool, which keeps several idle ones while busy, none once closed, else one."""
-        now = time.monotonic()
         with self._changed:
+            now = time.monotonic()
             self._in_use -= 1
             if not session.conn.closed:
                 self._idle.append((session, now))
                 self._changed.notify()
-            self._trim(0 if self._closed else self._max_idle if now < self._busy_until else 1, now - BUSY_S)
+            if self._closed or now >= self._busy_until:
+                self._trim(0 if self._closed else 1, now)
+            self._expire(now, BUSY_S)
 
     def _trim(self, keep: int, used_by: float) -> None:
-        """Close idle connections beyond the newest ``keep``, and those last used by the time ``used_by``."""
+        """Close the idle connections that were last used by the time ``used_by``, except for the newest ``keep``."""
         idle = self._idle
-        while idle and (len(idle) > keep or idle[0][1] <= used_by):
+        while len(idle) > keep and idle[0][1] <= used_by:
             idle.pop(0)[0].conn.close()
 
+    def _expire(self, now: float, idle_s: float) -> None:
+        self._trim(0, now - idle_s)
+        self._trim(self._max_idle, now - SURPLUS_S)
+        if len(self._idle) > self._max_idle:
+            self._surplus_timer.start(SURPLUS_S / 2, partial(self.expire_connections, BUSY_S))
+
     def expire_connections(self, idle_s: float) -> None:
-        """Close the connections that have been unused for ``idle_s`` seconds."""
+        """Close the connections that have been unused for ``idle_s`` seconds, or for ``SURPLUS_S`` if surplus."""
         with self._changed:
-            self._trim(self._max_idle, time.monotonic() - idle_s)
+            self._expire(time.monotonic(), idle_s)
 
     def close(self) -> None:
         """Close idle connections now, and borrowed connections when they are returned."""
