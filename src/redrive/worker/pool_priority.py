@@ -10,7 +10,10 @@ backlog at several priorities, its worker instead repeats a cycle of narrower cl
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import enum
+import math
 import time
 from collections import deque
 from collections.abc import Sequence
@@ -19,6 +22,7 @@ from typing import Final, NamedTuple
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.pools import Route, handler_of, level_of
 from redrive.domain.ports import ClaimResult
+from redrive.errors import LedgerError
 from redrive.ledger.stats import throttled
 from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
@@ -30,6 +34,8 @@ MAX_OUTRANKING_TENANTS: Final = 100
 """With more tenants than this at the higher priorities, no one of them is starving the rest, and step 2 is omitted."""
 _RECHECK_S: Final = 0.05
 """Seconds before a query that found no need for narrower claims is repeated."""
+_OVERLAP_S: Final = 0.05
+"""Seconds for which claims can use a survey after the next one is due, instead of waiting for that one."""
 
 
 class _Step(enum.Enum):
@@ -42,6 +48,42 @@ class _Turn(NamedTuple):
     step: _Step
     pool: str = ""
     priority: int = 0
+
+
+class _RouteSurvey:
+    """The routes that have due jobs. While claims are frequent, it is refreshed alongside them."""
+
+    def __init__(self, routes: PoolRoutes) -> None:
+        self._routes = routes
+        self._due: set[Route] = set()
+        self._read_at = -math.inf
+        self._reading: asyncio.Task[tuple[list[pools.WaitingRoute], float]] | None = None
+
+    async def due_routes(self, interval_s: float) -> set[Route]:
+        """Return the latest result. Refresh it after ``interval_s`` seconds, and wait for that after ``_OVERLAP_S``."""
+        if self._reading is not None and self._reading.done():
+            with contextlib.suppress(LedgerError):  # it may be from a past outage; a current one is raised below
+                await self._collect()
+        age_s = time.monotonic() - self._read_at
+        if age_s >= interval_s and self._reading is None:
+            self._reading = asyncio.create_task(to_daemon_thread(self._read))
+            # If the backlog ends first, the result is never collected, and a failure need not be logged.
+            self._reading.add_done_callback(lambda task: task.cancelled() or task.exception())
+        if age_s >= interval_s + _OVERLAP_S:
+            await self._collect()
+        return self._due
+
+    def _read(self) -> tuple[list[pools.WaitingRoute], float]:
+        ledger = self._routes.ledger
+        now = ledger.estimate()
+        return ledger.read_sync(lambda tx: pools.waiting_routes(tx, now)), time.monotonic()
+
+    async def _collect(self) -> None:
+        reading, self._reading = self._reading, None
+        assert reading is not None
+        waiting, read_at = await reading
+        await self._routes.prepare_and_learn(waiting)
+        self._due, self._read_at = {entry.route for entry in waiting if entry.is_due}, read_at
 
 
 class PoolPriority:
@@ -61,7 +103,7 @@ class PoolPriority:
         """The due routes of the current cycle's pools, by pool and priority."""
         self._may_start_cycle = True
         """False after a cycle without a full claim. An ordinary claim then finds out how long the worker can wait."""
-        self._survey_at = 0.0
+        self._survey = _RouteSurvey(routes)
         self._next_lower: dict[str, int] = {}
         """Each pool's position in the rotation over its lower priorities."""
         self._tenant_check_at: dict[_Turn, float] = {}
@@ -110,21 +152,18 @@ class PoolPriority:
 
     async def _start_cycle(self, routes: Sequence[Route]) -> bool:
         """Plan a cycle if a pool has due jobs at several priorities, and return whether there is one."""
-        if not self._may_start_cycle or time.monotonic() < self._survey_at:
+        if not self._may_start_cycle:
             return False
-        now = self._ledger.estimate()
-        waiting = await to_daemon_thread(self._ledger.read_sync, lambda tx: pools.waiting_routes(tx, now))
-        await self._routes.prepare_and_learn(waiting)
+        due_routes = await self._survey.due_routes(0.0 if self._due else _RECHECK_S)
         due: dict[str, dict[int, list[Route]]] = {}
         other_turns = 0
-        for route in {entry.route for entry in waiting if entry.is_due}.intersection(routes):
+        for route in due_routes.intersection(routes):
             if (level := level_of(route)) is None:
                 other_turns += 1
             else:
                 due.setdefault(level.pool, {}).setdefault(level.priority, []).append(route)
         self._due = {pool: levels for pool, levels in due.items() if len(levels) > 1}
         if not self._due:
-            self._survey_at = time.monotonic() + _RECHECK_S
             return False
         self._may_start_cycle = False
         for pool, levels in self._due.items():
