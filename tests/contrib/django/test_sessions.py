@@ -15,6 +15,8 @@ import pytest
 from asgiref.sync import sync_to_async
 from django.db import connections, transaction
 from django.db.backends.signals import connection_created
+from psycopg.rows import namedtuple_row
+from psycopg.types.string import TextLoader
 from tests.support.cli_rig import until
 from tests.support.engine_support import attempt_outcomes, drain, make_app
 from tests.support.postgres_callers import django_connection
@@ -25,7 +27,7 @@ from tests.support.services.proxy import Proxy
 from redrive import Policy, WorkerSettings
 from redrive.process.threads import job_calls
 from redrive.worker.scopes import django as worker_django
-from redrive.worker.scopes import django_limit
+from redrive.worker.scopes import django_limit, django_reuse
 from redrive.worker.scopes.django import (
     FreshLoopThreads,
     close_async_connections,
@@ -55,7 +57,9 @@ PREPARE total AS SELECT 1; SET ROLE pg_read_all_stats
 
 
 @pytest.fixture
-def connection(postgres: PostgresServer) -> Iterator[Any]:
+def connection(postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    monkeypatch.setattr(django_reuse, "HEALTHY_S", 600)
+    monkeypatch.setattr(django_reuse, "MAX_IDLE_S", 600)
     with django_connection(postgres.url("postgres")) as connection:
         connection.settings_dict.update(CONN_MAX_AGE=None, CONN_HEALTH_CHECKS=True)
         yield connection
@@ -66,6 +70,10 @@ def connection(postgres: PostgresServer) -> Iterator[Any]:
 def use_pool(connection: Any) -> None:
     connection.settings_dict["CONN_MAX_AGE"] = 0
     connection.settings_dict["OPTIONS"]["pool"] = {"min_size": 1}
+
+
+def use_worker_setting(connection: Any) -> None:
+    connection.settings_dict.update({"CONN_MAX_AGE": 0, django_reuse.REUSE_KEY: True})
 
 
 def query(connection: Any, statement: str) -> Any:
@@ -96,7 +104,7 @@ def run_jobs(*jobs: Callable[[], Any], kind: str = "sync") -> list[Any]:
 
 
 @pytest.mark.parametrize("kind", ["sync", "async", "to_thread"])
-@pytest.mark.parametrize("reuse", ["persistent", "prepared", "pool", "pool closed early"])
+@pytest.mark.parametrize("reuse", ["persistent", "worker setting", "prepared", "pool", "pool closed early"])
 def test_reused_connection_has_only_the_configured_state(connection: Any, kind: str, reuse: str) -> None:
     options = connection.settings_dict["OPTIONS"]
     options.update(options="-c search_path=shop", isolation_level=psycopg.IsolationLevel.REPEATABLE_READ)
@@ -108,6 +116,8 @@ def test_reused_connection_has_only_the_configured_state(connection: Any, kind: 
         options["assume_role"] = "pg_monitor"
     if reuse == "prepared":
         options.update(server_side_binding=True, prepare_threshold=0)
+    elif reuse == "worker setting":
+        use_worker_setting(connection)
 
     def configure(connection: Any, **_: object) -> None:
         query(connection, "SET lock_timeout = '7s'")
@@ -151,6 +161,57 @@ def test_unsuitable_idle_connection_is_replaced(connection: Any, change: str) ->
     assert run_jobs(lambda: query(connection, PID)) != [pid]
 
 
+def test_changes_to_the_drivers_connection_do_not_reach_the_next_job(connection: Any) -> None:
+    notices: list[object] = []
+
+    def change() -> Any:
+        pid = query(connection, f"{PID}; LISTEN acme; NOTIFY acme")
+        connection.connection.add_notice_handler(notices.append)
+        connection.connection.adapters.register_loader("bool", TextLoader)
+        connection.connection.row_factory = namedtuple_row
+        return pid
+
+    def inspect() -> Any:
+        query(connection, "DO $$ BEGIN RAISE NOTICE 'globex'; END $$")
+        row = connection.connection.execute("SELECT true").fetchone()
+        assert (type(row), row, notices, list(connection.connection.notifies(timeout=0))) == (tuple, (True,), [], [])
+        return query(connection, PID)
+
+    assert len(set(run_jobs(change, inspect))) == 1
+
+
+def test_time_zone_is_reset_even_if_django_sets_none(connection: Any) -> None:
+    def job() -> Any:
+        connection.timezone_name = None
+        return query(connection, "SHOW TimeZone; SET TimeZone = 'Asia/Tokyo'")
+
+    assert "Asia/Tokyo" not in run_jobs(job, job)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", ["MAX_IDLE_S", "MAX_AGE_S"])
+def test_expired_connection_closes_without_another_job(
+    connection: Any, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    use_worker_setting(connection)
+    monkeypatch.setattr(django_reuse, limit, 0.01)
+    (opened,) = run_jobs(lambda: connection.cursor().connection)
+    until(lambda: opened.closed)
+
+
+def test_idle_connections_do_not_accumulate_with_a_database_per_tenant(
+    connection: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_worker_setting(connection)
+    monkeypatch.setattr(django_reuse, "MAX_IDLE_ELSEWHERE", 1)
+    opened = []
+    with monkeypatch.context() as patch:
+        for alias in ("acme", "globex", "initech", "umbrella"):
+            patch.setitem(connections.settings, alias, connection.settings_dict)
+            opened += run_jobs(lambda alias=alias: connections[alias].cursor().connection)
+    assert [raw.closed for raw in opened] == [True, True, False, False]
+
+
 def test_abandoned_cursor_cannot_abort_the_next_jobs_transaction(connection: Any) -> None:
     cursors = []
 
@@ -189,16 +250,21 @@ def test_sqlite_session_does_not_pass_to_the_next_job(tmp_path: Path) -> None:
         ) == [None, 0]
 
 
-def test_reset_costs_one_round_trip_and_only_after_a_query(connection: Any, postgres: PostgresServer) -> None:
+def test_reset_costs_one_round_trip_and_only_after_a_query(
+    connection: Any, postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with Proxy.start(postgres.url("postgres")) as proxy:
         connection.settings_dict["PORT"] = proxy.port
-        connection.settings_dict["OPTIONS"]["options"] = "-c TimeZone=UTC"
+        connection.settings_dict["OPTIONS"]["options"] = "-c TimeZone=Asia/Tokyo"  # not Django's
         run_jobs(lambda: (query(connection, PID), connection.pg_version))
         before = proxy.counters.round_trips
         run_jobs(lambda: None, lambda: connection.pg_version)
         assert proxy.counters.round_trips == before
         run_jobs(lambda: query(connection, PID))
-        assert proxy.counters.round_trips == before + 3  # the health check, the query and the reset
+        assert proxy.counters.round_trips == before + 2  # the query and the reset
+        monkeypatch.setattr(django_reuse, "HEALTHY_S", 0)
+        run_jobs(lambda: query(connection, PID))
+        assert proxy.counters.round_trips == before + 5  # a connection that has been idle is checked first
 
 
 @pytest.mark.slow

@@ -86,7 +86,7 @@ class DjangoRedrive(Redrive):
             settings = self.worker_settings
             jobs = [job for job in self.job_handlers.values() if settings.runs(job.name, job.django_queues)]
             has_threads = any(not (job.is_async or job.isolate) for job in jobs)
-            prepare_connections(settings.thread_limit if has_threads else 0)
+            prepare_connections(settings.thread_limit if has_threads else 0, reuse=self.config.reuse_connections)
 
     @property
     def _database_name(self) -> object:

@@ -23,6 +23,7 @@ class Config:
     console_actor: str = "redrive.contrib.django.views.actor_from_permissions"
     portal: Mapping[str, Any] = field(default_factory=dict)
     portal_tenant: str | None = None
+    reuse_connections: bool = False
 
 
 def read_config() -> Config:
@@ -34,6 +35,8 @@ def read_config() -> Config:
         raise ImproperlyConfigured(f"REDRIVE['DATABASE'] must be one of: {', '.join(settings.DATABASES)}")
     if isinstance(config.task_modules, str):
         raise ImproperlyConfigured("REDRIVE['TASK_MODULES'] must be a list of module names, not a string")
+    if not isinstance(config.reuse_connections, bool):
+        raise ImproperlyConfigured("REDRIVE['REUSE_CONNECTIONS'] must be True or False")
     return config
 
 

@@ -10,6 +10,7 @@ from django.db import connections
 
 from redrive.worker.scopes.django import pool_options, pool_size
 from redrive.worker.scopes.django_limit import MAX_SESSIONS
+from redrive.worker.scopes.django_reuse import REUSE_KEY
 from redrive.worker.settings import SYNC_HANDLER_SLOTS, WorkerSettings
 
 _log = logging.getLogger("redrive.django")
@@ -22,10 +23,14 @@ def fit_to_pools(settings: WorkerSettings) -> WorkerSettings:
     return settings._fitted_to(smallest) if smallest and settings.slots is SYNC_HANDLER_SLOTS else settings
 
 
-def prepare_connections(job_threads: int) -> None:
-    """Turn on health checks, and let pools without a configured size serve all of a worker's threads."""
+def prepare_connections(job_threads: int, *, reuse: bool = False) -> None:
+    """Turn on health checks, and let pools without a configured size serve all of a worker's threads.
+
+    With ``reuse``, jobs reuse PostgreSQL connections even if ``CONN_MAX_AGE`` is 0.
+    """
     for alias, database in connections.settings.items():
         database["CONN_HEALTH_CHECKS"] = True
+        database[REUSE_KEY] = reuse
         if (options := pool_options(database)) is None or connections[alias].vendor != "postgresql":
             continue
         if (size := pool_size(database)) is None:

@@ -1,14 +1,17 @@
 -- Statements for the connections of a Django project. They do not use the ledger's tables.
 
 -- name: django_reset_session (postgres)
--- DISCARD ALL, except for cached plans and the driver's prepared statements, which are why reuse is fast.
+-- DISCARD ALL, except for cached plans and the driver's prepared statements, which are why reuse is fast, and for the
+-- time zone, which Django would need another round trip to restore.
 DO $$
 DECLARE
   prepared text;
+  time_zone text := pg_catalog.current_setting('TimeZone');
 BEGIN
   SET SESSION AUTHORIZATION DEFAULT;
   RESET ROLE;
   RESET ALL;
+  PERFORM pg_catalog.set_config('TimeZone', time_zone, false);
   EXECUTE 'CLOSE ALL';
   UNLISTEN *;
   PERFORM pg_advisory_unlock_all();
@@ -19,6 +22,9 @@ BEGIN
   END LOOP;
 END
 $$
+
+-- name: django_reset_time_zone (postgres)
+RESET TimeZone
 
 -- name: django_selected_schema (postgres)
 -- The schema of table $1, if the session has chosen it with SET search_path from several schemas that have such a table.

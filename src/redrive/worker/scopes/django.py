@@ -181,7 +181,6 @@ def _end_session(*, close_all: bool = False) -> None:
             wrapper.close()
         except Exception as exc:  # cleanup must not mask the handler's outcome
             _log.warning("could not close a connection of DATABASES[%r]", alias, exc_info=exc)
-    close_idle_connections(expired_only=True)
 
 
 def _is_lent_by_test(wrapper: Any) -> bool:

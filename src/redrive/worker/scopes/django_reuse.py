@@ -6,23 +6,37 @@ next wrapper receives it in place of a new one, so Django and the project config
 
 from __future__ import annotations
 
-import contextlib
+import copy
 import logging
 import math
 import os
+import select
 import time
 import weakref
-from collections import defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from redrive.ledger.statements import load_statements
+from redrive.process.idle_timer import IdleTimer
 from redrive.process.unix import IS_UNIX
 
+REUSE_KEY: Final = "_REDRIVE_REUSE"
+"""The key under which a worker copies ``REDRIVE["REUSE_CONNECTIONS"]`` to each entry of ``DATABASES``."""
+MAX_AGE_S: Final = 600.0
+MAX_IDLE_S: Final = 10.0
+"""The limits for a connection that is reused despite ``CONN_MAX_AGE=0``."""
+MAX_IDLE_ELSEWHERE: Final = 32
+"""The number of those that can stay idle when a job connects to another database, as with a database per tenant."""
+HEALTHY_S: Final = 1.0
+"""Seconds for which a successful reset serves as the connection's health check."""
+_EXPIRY_INTERVAL_S: Final = 1.0
 _NO_TRANSACTION: Final = 0
 """libpq's ``PQTRANS_IDLE``."""
 _TRANSACTION_OPTIONS: Final = ("isolation_level", "deferrable", "read_only", "readonly")
 """Attributes of a psycopg or psycopg2 connection, which are None on a new one."""
+_CLIENT_STATE: Final = ("cursor_factory", "row_factory", "_notice_handlers", "_notify_handlers", "_notifies_backlog")
+"""Attributes of a psycopg connection that a job can change, and that a reset on the server does not restore."""
 _log = logging.getLogger("redrive.jobs")
 
 
@@ -30,12 +44,21 @@ class _PersistentConnection(NamedTuple):
     connection: Any
     parameters: dict[str, Any]
     """The arguments that opened the connection, without the password, which may be a short-lived token."""
+    alias: str
+    client_state: dict[str, Any]
+    """The values of ``_CLIENT_STATE`` when the connection was new."""
     expires_at: float
-    """The monotonic time at which the connection reaches ``CONN_MAX_AGE``."""
+    """The monotonic time at which the connection reaches its maximum age."""
+    max_idle_s: float | None
+    reset_at: float = 0.0
+
+    def is_expired(self, now: float) -> bool:
+        return now >= min(self.expires_at, self.reset_at + (self.max_idle_s or math.inf))
 
 
-_idle: Final[defaultdict[str, deque[_PersistentConnection]]] = defaultdict(deque)
-"""The connections that no job is using, by alias, with the most recently used one last."""
+_idle: Final[dict[object, _PersistentConnection]] = {}
+"""The connections that no job is using, most recently used last. A thread acquires one by popping its unique key."""
+_expiry_timer: Final = IdleTimer()
 _direct_connections: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
 """The connections that are known not to pass through a pooler."""
 if IS_UNIX:
@@ -45,7 +68,9 @@ if IS_UNIX:
 def enable_reuse(wrapper: Any) -> None:
     """Make a new wrapper reset and reuse connections, if its settings ask for pooled or persistent ones."""
     database = wrapper.settings_dict
-    if wrapper.vendor == "postgresql" and (database["CONN_MAX_AGE"] != 0 or database["OPTIONS"].get("pool")):
+    if wrapper.vendor == "postgresql" and (
+        database["CONN_MAX_AGE"] != 0 or database["OPTIONS"].get("pool") or database.get(REUSE_KEY)
+    ):
         wrapper.Database = _ReusingDriver(wrapper)
 
 
@@ -55,13 +80,24 @@ def keep_connection(wrapper: Any) -> None:
         driver.keep_connection()
 
 
-def close_idle_connections(*, expired_only: bool = False) -> None:
+def close_idle_connections() -> None:
     """Close the persistent connections that no job is using."""
-    cutoff = time.monotonic() if expired_only else math.inf
-    for queue in list(_idle.values()):
-        with contextlib.suppress(IndexError):
-            while queue[0].expires_at <= cutoff:
-                queue.popleft().connection.close()
+    for idle in _pop_idle(lambda idle: True):
+        idle.connection.close()
+
+
+def _close_expired() -> None:
+    now = time.monotonic()
+    for idle in _pop_idle(lambda idle: idle.is_expired(now)):
+        idle.connection.close()
+    if not all(idle.expires_at == math.inf for idle in _idle.copy().values()):
+        _expiry_timer.start(_EXPIRY_INTERVAL_S, _close_expired)
+
+
+def _pop_idle(matches: Callable[[_PersistentConnection], bool], *, skip: int = 0) -> Iterator[_PersistentConnection]:
+    """Acquire the matching idle connections one at a time, most recently used first, except for the first ``skip``."""
+    keys = (key for key, idle in reversed(_idle.copy().items()) if matches(idle))
+    return filter(None, (_idle.pop(key, None) for key in islice(keys, skip, None)))
 
 
 class _ReusingDriver:
@@ -82,30 +118,38 @@ class _ReusingDriver:
     def connect(self, *args: Any, **kwargs: Any) -> Any:
         """Return an idle connection that was opened with the same arguments, or else a new one."""
         parameters, now = {**kwargs, "args": args, "password": None}, time.monotonic()
-        for idle in self._pop_idle():
-            if idle.parameters == parameters and now < idle.expires_at and self._prepare(idle.connection):
+        alias = self._wrapper.alias
+        for idle in _pop_idle(lambda idle: idle.alias == alias):
+            if idle.parameters == parameters and not idle.is_expired(now) and self._prepare(idle):
                 self._persistent = idle
                 return idle.connection
             idle.connection.close()
+        for idle in _pop_idle(lambda idle: idle.max_idle_s is not None, skip=MAX_IDLE_ELSEWHERE):
+            idle.connection.close()
         connection = self._module.connect(*args, **kwargs)
-        self._persistent = _PersistentConnection(connection, parameters, self._wrapper.close_at or math.inf)
+        state = {name: copy.copy(getattr(connection, name)) for name in _CLIENT_STATE if hasattr(connection, name)}
+        has_max_age = self._wrapper.settings_dict["CONN_MAX_AGE"] != 0
+        limits = (self._wrapper.close_at or math.inf, None) if has_max_age else (now + MAX_AGE_S, MAX_IDLE_S)
+        self._persistent = _PersistentConnection(connection, parameters, alias, state, *limits)
         return connection
 
     def keep_connection(self) -> None:
         """Move the wrapper's connection to the idle ones, if it is persistent and can be reset."""
         if self._persistent is not None and self._persistent.connection is self._wrapper.connection and self._reset():
             self._wrapper.connection = None
-            _idle[self._wrapper.alias].append(self._persistent)
+            _idle[object()] = self._persistent._replace(reset_at=time.monotonic())
+            if self._persistent.expires_at != math.inf:
+                _expiry_timer.start(_EXPIRY_INTERVAL_S, _close_expired)
 
-    def _pop_idle(self) -> Iterator[_PersistentConnection]:
-        with contextlib.suppress(IndexError):
-            while True:
-                yield _idle[self._wrapper.alias].pop()
-
-    def _prepare(self, connection: Any) -> bool:
+    def _prepare(self, idle: _PersistentConnection) -> bool:
         """Make an idle connection look like a new one. Return False if it fails the health check."""
+        connection = idle.connection
+        for name, value in idle.client_state.items():
+            setattr(connection, name, copy.copy(value))
+        if (template := idle.parameters.get("context")) is not None:  # psycopg's type adapters
+            connection._adapters = type(template.adapters)(template.adapters)
         try:
-            if self._wrapper.settings_dict["CONN_HEALTH_CHECKS"]:
+            if self._wrapper.settings_dict["CONN_HEALTH_CHECKS"] and not _is_known_healthy(idle):
                 _execute(connection, "ping")
             connection.autocommit = False
         except self._module.Error:
@@ -141,12 +185,23 @@ class _ReusingDriver:
                 if getattr(connection, option, None) is not None:
                     setattr(connection, option, None)
             _execute(connection, "django_reset_session")
+            if connection.info.parameter_status("TimeZone") != self._wrapper.timezone_name:
+                _execute(connection, "django_reset_time_zone")
             if reconfigure:
                 self._wrapper._configure_connection(connection)
         except Exception as exc:
             _log.info("closing a connection of DATABASES[%r] that could not be reset: %s", self._wrapper.alias, exc)
             return False
         return True
+
+
+def _is_known_healthy(idle: _PersistentConnection) -> bool:
+    """Return whether the connection was reset a moment ago, and the server has not closed it since."""
+    if not hasattr(select, "poll") or time.monotonic() - idle.reset_at >= HEALTHY_S:
+        return False
+    poll = select.poll()
+    poll.register(idle.connection.fileno(), select.POLLIN)
+    return not poll.poll(0)
 
 
 def _is_behind_pooler(connection: Any) -> bool:
