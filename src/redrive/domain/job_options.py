@@ -129,9 +129,13 @@ def is_listed(cls: type, names: Iterable[str]) -> bool:
     return not {_class_name(cls), _MAIN + cls.__qualname__}.isdisjoint(names)
 
 
-def encode_options(options: JobOptions, priority: int) -> str:
-    """Encode options for the ledger. They include the priority, so that a lease identifies its route."""
-    fields = {name: value for name, value in options._asdict().items() if value is not None}
+def encode_options(options: JobOptions, priority: int, enqueued_at: int | None = None) -> str:
+    """Encode options for the ledger. They include the priority, so that a lease identifies its route.
+
+    ``enqueued_at`` lets a Django task start without a query. It is not an option, so no successor inherits it.
+    """
+    values = {**options._asdict(), "enqueued_at": enqueued_at}
+    fields = {name: value for name, value in values.items() if value is not None}
     return json.dumps({**fields, "priority": priority}, ensure_ascii=False, separators=(",", ":"))
 
 
@@ -159,6 +163,11 @@ def options_of(text: str | None) -> JobOptions:
 def event_version_of(text: str | None) -> int | None:
     """Return the payload version in a webhook's lease. A claim returns it in the format of a job's options."""
     return None if text is None else json.loads(text).get("event_version")
+
+
+def enqueued_at_of(text: str | None) -> int | None:
+    """Return the enqueue time that :func:`encode_options` stored, if any."""
+    return None if text is None else json.loads(text).get("enqueued_at")
 
 
 def metadata_of(text: str | None) -> dict[str, Any]:

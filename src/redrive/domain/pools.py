@@ -10,6 +10,7 @@ of the queue's tasks. Wherever that name is used as a handler's, it therefore in
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -22,6 +23,7 @@ PRIORITIES: Final = range(4)
 MAX_POOL_NAME: Final = 64
 DJANGO_QUEUE_PREFIX: Final = "django."
 _SEPARATOR: Final = "@"
+_TIME_IN_DJANGO_KEY: Final = re.compile(r":[\w-]{22}@(\d{1,17})$", re.ASCII)
 
 Route = tuple[str, int]
 """A route name and an envelope version."""
@@ -42,6 +44,11 @@ def check_pool(name: object, param: str = "pool") -> str:
 def is_django_queue(name: str | None) -> bool:
     """Return whether a handler's or pool's name is that of one of Django's task queues."""
     return name is not None and name.startswith(DJANGO_QUEUE_PREFIX)
+
+
+def time_in_django_key(key: str) -> int | None:
+    """Return the enqueue time at the end of a Django task's key, or None if a schedule or a caller chose the key."""
+    return int(match[1]) if (match := _TIME_IN_DJANGO_KEY.search(key)) else None
 
 
 def handler_names(handler: str, pool: str | None) -> tuple[str, ...]:

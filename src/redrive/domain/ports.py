@@ -60,6 +60,11 @@ class LeaseGuard(Protocol):
         """The policy's ``on_unknown`` rule if an earlier attempt may have taken effect, otherwise None."""
         return None
 
+    @property
+    def worker_name(self) -> str | None:
+        """The name of the worker that holds the lease, if known."""
+        return None
+
     def start(self) -> None:
         """Mark the start of execution. From this point the attempt counts against the retry budget.
 

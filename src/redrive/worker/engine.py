@@ -163,6 +163,7 @@ class Worker:
             renew=self._renew,
             random=random,
             account=account,
+            worker_name=name,
             spare=0 if solo or webhook_slots else settings.spare,
             http_only=self._unfitted_slots - settings.slots,
             webhooks=WebhookSlots(webhook_slots, self._unfitted_slots) if webhook_slots else None,

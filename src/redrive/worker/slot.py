@@ -34,12 +34,16 @@ class RunningAttempt(LeaseGuard):
         "started",
         "task",
         "valid_until",
+        "worker_name",
     )
 
-    def __init__(self, lease: Lease, valid_until: float, lock: threading.Lock | None = None) -> None:
+    def __init__(
+        self, lease: Lease, valid_until: float, lock: threading.Lock | None = None, worker_name: str | None = None
+    ) -> None:
         self.lease = lease
         self.key = lease_key(lease)
         self.valid_until = valid_until
+        self.worker_name: str | None = worker_name
         self.lost = False
         """Whether this worker is known to have lost the lease."""
         self.on_unknown: OnUnknown | None = None

@@ -62,7 +62,9 @@ class Slots:
         http_only: int = 0,
         webhooks: WebhookSlots | None = None,
         ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
+        worker_name: str | None = None,
     ) -> None:
+        self._worker_name = worker_name
         self._count = count
         self._spare = spare
         """Extra slots for other destinations when slow ones occupy all ``count`` regular slots."""
@@ -168,7 +170,7 @@ class Slots:
         """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
         lock = threading.Lock()
         for lease in leases:
-            entry = RunningAttempt(lease, valid_until, lock)
+            entry = RunningAttempt(lease, valid_until, lock, self._worker_name)
             self._granted[entry.key] = entry
 
     def discard_unstarted(self) -> None:

@@ -11,7 +11,15 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.identity import compute_route_id
 from redrive.domain.job_options import encode_options
-from redrive.domain.pools import DEFAULT_POOL, Route, handler_names, is_django_queue, route_name, serves
+from redrive.domain.pools import (
+    DEFAULT_POOL,
+    Route,
+    handler_names,
+    is_django_queue,
+    route_name,
+    serves,
+    time_in_django_key,
+)
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
@@ -38,7 +46,10 @@ class WaitingRoute(NamedTuple):
 
 def options_row(item: NewDelivery) -> tuple[str | None, str] | None:
     """Return the ``pool`` and ``options`` columns of a new job, or None if it has no options."""
-    return None if item.options is None else (item.pool, encode_options(item.options, item.priority))
+    if item.options is None:
+        return None
+    enqueued_at = time_in_django_key(item.key_text) if is_django_queue(item.pool) else None
+    return item.pool, encode_options(item.options, item.priority, enqueued_at)
 
 
 def stored_options(tx: Tx, seq: int) -> str | None:

@@ -16,7 +16,13 @@ from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall, plain
-from redrive.contrib.django.backend.results import read_running_history, task_result, unavailable, with_value
+from redrive.contrib.django.backend.results import (
+    read_running_history,
+    result_from_lease,
+    task_result,
+    unavailable,
+    with_value,
+)
 from redrive.contrib.django.backend.tasks_api import Task, TaskContext, TaskResult, TaskResultStatus, signals
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
@@ -92,6 +98,8 @@ class QueueHandler:
         try:
             call = self._parse(payload)
             task = call.resolve(self.alias)
+            if (result := result_from_lease(task, call, context._lease, context._guard.worker_name)) is not None:
+                return result
             history = app.ledger.peek_sync(lambda tx: read_running_history(tx, context._lease))
         except (LedgerError, PayloadInvalid, UnknownHandler) as exc:
             if isinstance(exc, LedgerError) or (isinstance(exc, UnknownHandler) and context.fence <= _MAX_LOOKUPS):

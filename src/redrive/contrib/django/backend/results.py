@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import secrets
 import time
 from dataclasses import dataclass
@@ -18,7 +17,9 @@ from redrive.contrib.django.backend.calls import TaskCall
 from redrive.contrib.django.backend.tasks_api import Task, TaskError, TaskResult, TaskResultStatus
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import enqueued_at_of
 from redrive.domain.outcome import Category
+from redrive.domain.pools import time_in_django_key
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import AttemptView, DeliveryView
@@ -27,7 +28,6 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import read_result
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
-_TIME_IN_KEY: Final = re.compile(r":[\w-]{22}@(\d{1,17})$", re.ASCII)
 _STATUS: Final = {
     "waiting": TaskResultStatus.READY,
     "leased": TaskResultStatus.RUNNING,
@@ -36,6 +36,8 @@ _STATUS: Final = {
     "dead": TaskResultStatus.FAILED,
     "cancelled": TaskResultStatus.FAILED,
 }
+_Start = tuple[int, str | None]
+"""An attempt's start time and the name of its worker."""
 
 
 class RedriveTaskResult(TaskResult):  # type: ignore[misc]
@@ -109,25 +111,45 @@ def new_key(task: Task) -> str:
     return f"{task.name[:100]}:{secrets.token_urlsafe(16)}@{now}"
 
 
-def _enqueued_at(key: str, first_queued_at: int) -> datetime:
-    match = _TIME_IN_KEY.search(key)  # a schedule or another producer chooses its own key
-    return _to_datetime(int(match[1]) if match else first_queued_at)
-
-
 def task_result(
     task: Task, call: TaskCall, delivery_id: str, history: TaskHistory | None = None, *, key: str = ""
 ) -> TaskResult:
     """Build a job's result. Without ``history``, the job has just been enqueued with ``key``."""
-    starts: list[tuple[int, str | None]] = []
-    if history:
-        starts = [(attempt.started_at, attempt.worker) for attempt in history.attempts]
-        if history.view.disposition == "leased" and history.view.started_at is not None:
-            starts.append((history.view.started_at, history.view.worker))
+    if history is None:
+        return _build_result(task, call, delivery_id, TaskResultStatus.READY, time_in_django_key(key) or 0, starts=[])
+    view = history.view
+    starts: list[_Start] = [(attempt.started_at, attempt.worker) for attempt in history.attempts]
+    if view.disposition == "leased" and view.started_at is not None:
+        starts.append((view.started_at, view.worker))
+    enqueued_at = time_in_django_key(view.key) or view.first_queued_at
+    return _build_result(
+        task, call, delivery_id, _STATUS[view.disposition], enqueued_at, starts=starts, history=history
+    )
+
+
+def result_from_lease(task: Task, call: TaskCall, lease: Lease, worker_name: str | None) -> TaskResult | None:
+    """Build a starting job's result without a query, or return None if that requires the job's history."""
+    if lease.fence != 1 or worker_name is None or not (enqueued_at := enqueued_at_of(lease.options)):
+        return None
+    delivery_id, start = to_text("dlv", lease.delivery_id), (lease.started_at, worker_name)
+    return _build_result(task, call, delivery_id, TaskResultStatus.RUNNING, enqueued_at, starts=[start])
+
+
+def _build_result(
+    task: Task,
+    call: TaskCall,
+    delivery_id: str,
+    status: TaskResultStatus,
+    enqueued_at: int,
+    *,
+    starts: list[_Start],
+    history: TaskHistory | None = None,
+) -> TaskResult:
     result = RedriveTaskResult(
         task=task,
         id=delivery_id,
-        status=_STATUS[history.view.disposition] if history else TaskResultStatus.READY,
-        enqueued_at=_enqueued_at(history.view.key, history.view.first_queued_at) if history else _enqueued_at(key, 0),
+        status=status,
+        enqueued_at=_to_datetime(enqueued_at),
         started_at=_to_datetime(starts[0][0]) if starts else None,
         last_attempted_at=_to_datetime(starts[-1][0]) if starts else None,
         finished_at=_to_datetime(history.finished_at) if history and history.finished_at else None,
