@@ -70,7 +70,7 @@ async def isolated_handlers(
 class _Pool:
     """The child processes of one worker. The worker's slots limit their number."""
 
-    def __init__(self, start: Callable[[], JobProcess], settings: WorkerSettings) -> None:
+    def __init__(self, start: Callable[[str | None], JobProcess], settings: WorkerSettings) -> None:
         self._start = start
         self._settings = settings
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
@@ -87,9 +87,9 @@ class _Pool:
             self.stop(process)
         return None
 
-    async def start(self) -> JobProcess:
+    async def start(self, worker_name: str | None) -> JobProcess:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
-        process = self._start()
+        process = self._start(worker_name)
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
                 await process.channel.receive()
@@ -152,7 +152,7 @@ class _IsolatedHandler:
         """Run the job in an idle or new child process. Return None without running it if its lease is not valid."""
         reused = self._pool.reuse()
         try:
-            process = reused or await self._pool.start()
+            process = reused or await self._pool.start(guard.worker_name)
         except OSError as exc:
             _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
             return OWN_FAULT

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
 _SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"
+_WORKER_NAME: Final = "_REDRIVE_JOB_WORKER"
 _KILLER_TIMEOUT_S: Final = 5.0
 """Seconds to wait for the group killer before killing the group directly."""
 
@@ -51,7 +52,9 @@ class JobProcess:
     the child is forked instead, so that it keeps a test's mocks and clock.
     """
 
-    def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None) -> None:
+    def __init__(
+        self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None, worker_name: str | None
+    ) -> None:
         """Start the child in the process group of a watchdog, which kills the group if this process dies."""
         self.job_count = 0
         """The number of attempts that the child has finished."""
@@ -84,6 +87,7 @@ class JobProcess:
                         **launch.environment,
                         _CHANNEL_FD: str(channel.fileno()),
                         _SAMPLES_FD: str(samples.fileno()),
+                        _WORKER_NAME: worker_name or "",
                     },
                     stdin=subprocess.DEVNULL,
                     process_group=self._killer.pid,
@@ -163,6 +167,7 @@ async def serve(
     """In the child, run the attempts that the worker sends until it closes the socket."""
     channel, loop_thread = JobChannel(sock), ThreadHandle()
     running: dict[LeaseKey, Sampler] = {}
+    worker_name = os.environ.pop(_WORKER_NAME, None) or None
     if samples is None and (fd := os.environ.pop(_SAMPLES_FD, None)):  # an older worker passes none
         samples = socket.socket(fileno=int(fd))
     if samples is not None:
@@ -176,7 +181,7 @@ async def serve(
         await channel.send("ready")
         while True:
             lease = await channel.receive_lease()
-            job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease)
+            job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease, worker_name)
             # A task per attempt keeps one job's context variables from the next.
             task = asyncio.create_task(_run_attempt(app, job, lease, guard, channel))
             running[lease_key(lease)] = partial(sample, task, job, guard)
@@ -196,7 +201,10 @@ async def _run_attempt(app: Application, job: JobHandler, lease: Lease, guard: L
 class _ChildLeaseGuard(LeaseGuard):
     """The child's view of a lease. It queries the ledger, because the worker may be suspended while the child runs."""
 
-    def __init__(self, app: Application, lease: Lease) -> None:
+    worker_name: str | None = None
+
+    def __init__(self, app: Application, lease: Lease, worker_name: str | None) -> None:
+        self.worker_name = worker_name
         self._app = app
         self._lease = lease
         self.progress_reports = 0
