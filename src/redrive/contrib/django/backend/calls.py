@@ -19,7 +19,7 @@ DECLARED: Final[dict[str, Task]] = {}
 
 def plain(value: object) -> Any:
     """Convert a value to JSON types by Django's rules. Dictionary keys become strings, as in a ``JSONField``."""
-    return json.loads(json.dumps(normalize_json(value)))
+    return None if value is None else json.loads(json.dumps(normalize_json(value)))
 
 
 @dataclass(frozen=True)
@@ -82,9 +82,12 @@ class TaskCall:
             raise UnknownHandler(
                 f"no task {self.task[:200]!r} is loaded; deploy it, or add its module to REDRIVE['TASK_MODULES']"
             )
+        queue_name = self.queue_name or task.queue_name
+        is_immediate = self.run_after is None and task.run_after is None
+        if is_immediate and (task.backend, task.queue_name, task.priority) == (backend, queue_name, self.priority):
+            return task  # to validate a copy, Django would create a backend instance for every job
         try:
             run_after = None if self.run_after is None else datetime.fromisoformat(self.run_after)
-            queue_name = self.queue_name or task.queue_name
             return replace(task, backend=backend, queue_name=queue_name, priority=self.priority, run_after=run_after)
         except (InvalidTask, TypeError, ValueError):
             raise PayloadInvalid("the payload's queue_name, priority or run_after is invalid") from None
