@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import random
+import threading
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +21,7 @@ from redrive.domain.ports import LaneDemand
 from redrive.errors import TooMuchWaiting
 from redrive.insight.overview import Overview
 from redrive.insight.pools import check_pools
+from redrive.worker import pool_priority
 
 Started = list[tuple[str, str, Any]]
 
@@ -132,6 +136,75 @@ def test_one_tenants_priority_starves_no_other_tenant_task_or_pool(app: Redrive,
     run(app)
     assert set(started[60:-8]) == {("export", "noisy", 0)}
     assert set(started[-8:]) == {("export", "noisy", 3)}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("priorities", [(2,), (0, 1, 3)], ids=["one", "several"])
+@pytest.mark.full_except("sqlite-one", "sqlite-several")
+def test_claims_continue_in_order_during_a_survey(
+    app: Redrive, started: Started, monkeypatch: pytest.MonkeyPatch, priorities: tuple[int, ...]
+) -> None:
+    read, finished, surveys = pool_priority._RouteSurvey._read, threading.Event(), []
+
+    def hang_after_the_first(survey: Any) -> Any:
+        surveys.append(survey)
+        return read(survey) if len(surveys) == 1 else finished.wait()
+
+    monkeypatch.setattr(pool_priority._RouteSurvey, "_read", hang_after_the_first)
+    monkeypatch.setattr(pool_priority, "_RECHECK_S", 0)
+    monkeypatch.setattr(pool_priority, "_OVERLAP_S", 600)
+    for priority in reversed(priorities):
+        enqueue(app, 18, "export", priority)
+    try:
+        run(app)
+    finally:
+        finished.set()
+    assert [priority for _, _, priority in started] == sorted(priorities * 18)
+    assert len(surveys) <= 2
+
+
+@pytest.mark.slow
+@pytest.mark.promise("pool-priority")
+@pytest.mark.full_except("sqlite")
+def test_urgent_jobs_overtake_a_backlog_of_slow_jobs_at_once(
+    app: Redrive, started: Started, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pool_priority, "time", SimpleNamespace(monotonic=lambda: 0.2 * len(started)))
+    app.worker_settings = WorkerSettings(slots=1)
+
+    @app.handler("escalate", pool="reports")
+    def escalate(ctx: Context, priority: int) -> None:
+        if len(started) == 2:
+            enqueue(app, 4, "export", 0)
+        started.append((ctx.handler, ctx.tenant, priority))
+
+    enqueue(app, 6, "escalate", 3)
+    run(app)
+    assert [priority for _, _, priority in started] == [3] * 3 + [0] * 4 + [3] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full_except("postgres-0")
+def test_all_jobs_finish_however_old_the_survey_is(app: Redrive, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    rng, finished = random.Random(seed), []
+    monkeypatch.setattr(pool_priority, "_OVERLAP_S", 600)
+    monkeypatch.setattr(pool_priority, "_RECHECK_S", 600 * (seed % 2))
+
+    def spawn(depth: int) -> None:
+        pool, tenant = rng.choice(["reports", "reports", "default"]), rng.choice("abc")
+        app.enqueue("chain", depth, key=UNIQUE, priority=rng.randrange(4), tenant=tenant, pool=pool)
+
+    @app.handler("chain", pool="reports")
+    def chain(ctx: Context, depth: int) -> None:
+        if depth:
+            spawn(depth - 1)
+        finished.append(ctx.delivery_id)
+
+    for _ in range(25):
+        spawn(3)
+    run(app)
+    assert len(set(finished)) == len(finished) == 100
 
 
 @pytest.mark.slow

@@ -43,7 +43,8 @@ class Site:
         self.jobs: dict[str, str] = {}
         self._stack = stack
 
-    def configure(self, *, pool: object = None, **settings: object) -> None:
+    def configure(self, *, pool: object = None, reuse: bool = False, **settings: object) -> None:
+        self.project.settings["REUSE_CONNECTIONS"] = reuse
         database: dict[str, Any] = self.project.database
         database.update(settings)
         if pool:
@@ -315,8 +316,8 @@ def test_slots_option_larger_than_the_django_connection_pool_is_honoured_with_a_
 @pytest.mark.full
 @pytest.mark.parametrize(
     "settings",
-    [{}, {"CONN_MAX_AGE": None}, {"CONN_MAX_AGE": None, "CONN_HEALTH_CHECKS": True}, {"pool": True}],
-    ids=["default", "persistent", "checked", "pool"],
+    [{}, {"CONN_MAX_AGE": None}, {"CONN_MAX_AGE": None, "CONN_HEALTH_CHECKS": True}, {"pool": True}, {"reuse": True}],
+    ids=["default", "persistent", "checked", "pool", "reuse"],
 )
 def test_jobs_and_hooks_survive_connections_that_the_server_closed(site: Site, settings: dict[str, object]) -> None:
     def hook_calls() -> int:

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -19,6 +20,7 @@ from redrive.domain.ports import LaneDemand
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.opening import create
 from redrive.ledger.postgres import connections
+from redrive.ledger.postgres.connect import PostgresUrl
 from redrive.ledger.postgres.ledger import PostgresLedger
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("postgres-idle-connections")]
@@ -89,6 +91,21 @@ def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin
         finish.set()
         slow.result()
         until(lambda: backend_pid(ledger) == shared and count_connections(admin) == 1)
+
+
+def test_surplus_connections_are_reused_and_then_closed_without_another_request(admin, database, monkeypatch):
+    monkeypatch.setattr(connections, "SHARED_WAIT_S", 0.0)
+    monkeypatch.setattr(connections, "SURPLUS_S", 0.1)
+    monkeypatch.setattr(connections, "time", clock := SimpleNamespace(monotonic=lambda: 100.0))
+
+    def burst():
+        with pool.use() as first, pool.use() as second, pool.use() as third:
+            return {first, second, third}
+
+    with closing(connections.Connections(PostgresUrl.parse(database), keep=1)) as pool:
+        assert burst() == burst()
+        clock.monotonic = lambda: 101.0
+        until(lambda: count_connections(admin) == 1)
 
 
 def test_queries_and_notifications_recover_after_the_listen_connection_is_killed(admin, database):

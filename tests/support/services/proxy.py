@@ -244,9 +244,13 @@ class Proxy:
     def executions(self, predicate: Predicate = "") -> int:
         """How many statements that contain this text (or satisfy this function) clients have sent."""
         fault = Fault("before", predicate, 1, 1)
+        return sum(count for sql, count in self.statement_counts().items() if fault.matches_sql(sql))
 
-        async def act() -> int:
-            return sum(count for sql, count in self._executions.items() if fault.matches_sql(sql))
+    def statement_counts(self) -> dict[str, int]:
+        """Return how often clients have sent each statement."""
+
+        async def act() -> dict[str, int]:
+            return dict(self._executions)
 
         return self._run_in_loop(act())
 

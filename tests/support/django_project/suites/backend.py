@@ -2,13 +2,16 @@
 
 # ruff: noqa: PT027 - these tests run without pytest
 
+import io
 import sys
 from dataclasses import replace
 from datetime import timedelta
+from unittest import mock
 
 from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase
 from django.utils import timezone
@@ -21,6 +24,7 @@ from redrive import UNIQUE, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.backend.calls import DECLARED
+from redrive.contrib.django.conf import read_config
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.errors import JobCancelled, ResultUnavailable
 
@@ -64,6 +68,10 @@ class Enqueue(TestCase):
             result = echo.get_result(echo.using(run_after=before).enqueue().id)
             assert before < result.enqueued_at < before + timedelta(minutes=10)
 
+    def test_reuse_setting_rejects_text_from_an_environment_variable(self):
+        with self.settings(REDRIVE={"REUSE_CONNECTIONS": "false"}):
+            self.assertRaisesMessage(ImproperlyConfigured, "REUSE_CONNECTIONS", read_config)
+
     def test_invalid_settings_name_the_backend(self):
         for params in [{"QUEUES": ["a b"]}, *({"OPTIONS": {name: "x"}} for name in ("retries", "policy", "timeout"))]:
             self.assertRaisesMessage(ImproperlyConfigured, "TASKS['other']", RedriveBackend, "other", params)
@@ -100,6 +108,40 @@ class Run(TransactionTestCase):
             assert (result.status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
             assert result.enqueued_at <= result.started_at <= result.finished_at
             assert self.signals[result.id] == ["READY", "RUNNING", "SUCCESSFUL"]
+
+    def test_starting_task_has_the_result_that_the_ledger_reports(self):
+        starts = []
+
+        def compare(task_result, **_):
+            starts.append((task_result, default_task_backend.get_result(task_result.id)))
+
+        signals.task_started.connect(compare)
+        self.addCleanup(signals.task_started.disconnect, compare)
+        replayed, corrected = flaky.enqueue(1), flaky.enqueue(9)
+        echo.using(run_after=timezone.now() + timedelta(hours=1), priority=7, queue_name="emails").enqueue()
+        app.enqueue(flaky.module_path, {"failures": 1}, key="retried", policy=Policy(max_attempts=2))
+        with mock.patch("redrive.ledger.tables.pools.time_in_django_key", return_value=None):  # as 0.8.0 enqueues
+            echo.enqueue()
+        self.drain()
+        app.dead_letters.correct(
+            corrected.id, {"task": flaky.module_path, "args": [0]}, reason="typo", doubts_settled=True
+        )
+        options = ["--handler", flaky.module_path, "--allow-in-doubt", "--reason", "fixed", "--yes"]
+        call_command("redrive", "recover", *options, stdout=io.StringIO())
+        assert self.drain(replayed)[0].status == "SUCCESSFUL"
+        assert sorted(started.attempts for started, _ in starts) == [1] * 6 + [2] * 2
+        for started, stored in starts:
+            self.assertEqual(started, stored)  # noqa: PT009
+
+    def test_calls_with_the_same_key_are_duplicates(self):
+        first = echo.enqueue("once")
+        (stored,) = self.box.deliveries()
+        self.box.clock.advance("1m")
+        enqueue = app.enqueue
+        with mock.patch.object(
+            type(app), "enqueue", lambda _, *args, **options: enqueue(*args, **options | {"key": stored.view.key})
+        ):
+            assert echo.enqueue("once").id == first.id
 
     def test_failed_and_retried_tasks_report_their_status_errors_and_signals(self):
         cancelled, retrying = echo.enqueue(), flaky.using(backend="retrying", queue_name="any name")
