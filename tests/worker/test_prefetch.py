@@ -27,6 +27,7 @@ from tests.support.engine_support import (
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 from tests.support.worker_time import LeaseClock, record_calls
+from tests.worker.deliveries import count_deliveries
 
 from redrive import ConfigError, Context, Policy, Redrive, WorkerSettings
 from redrive.app import JobSpec
@@ -77,14 +78,6 @@ class Backlog:
         await until(lambda: self.count("disposition = 2 AND attempt = 1") == JOB_COUNT)
         assert sorted(self.started) == list(range(JOB_COUNT))
         assert self.peak <= SLOTS
-
-
-def count_deliveries(app: Redrive, condition: str) -> int:
-    def count(tx: Any) -> int:
-        prefix = "{schema}." if tx.dialect == "postgres" else ""
-        return tx.rows(f"SELECT count(*) FROM {prefix}delivery_state WHERE {condition}")[0][0]
-
-    return app.ledger.read_sync(count)
 
 
 def run(app: Redrive, scenario: Callable[[asyncio.Event], Awaitable[None]]) -> None:

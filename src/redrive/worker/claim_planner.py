@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 import time
 from collections.abc import Sequence
@@ -24,8 +25,13 @@ SMALL_CLAIM: Final = 100
 """Size below which a claim is not split, because its fixed cost outweighs the overlap."""
 _BULK_PAUSE_S: Final = 0.05
 """Seconds between bulk claims while they find nothing behind the backlog."""
+_LONG_BULK_PAUSE_S: Final = 0.25
+"""The same, while ordinary claims look for webhooks first anyway. Job slots stay idle during a claim for webhooks."""
 PAUSE_S: Final = 0.01
 """Seconds to wait for a backlog to free a slot, before a claim looks for other work behind it."""
+_SHORT_FROM_S: Final = 0.008
+_SHORT_TO_S: Final = 0.1
+"""Bounds of the average duration of *short* attempts, which a pause between claims would slow down."""
 _FLOWS_PER_SEARCH: Final = 256
 """A lower bound on the flows that the ledger examines before it cuts a claim short."""
 _JOBS: Final = ("", "jobs")
@@ -85,14 +91,19 @@ class ClaimPlanner:
         """Holds the prefetched jobs. Without the ``prefetch`` setting it observes nothing, so its target stays 0."""
         self._last_plan = ClaimPlan(0, ())
         self._sent_at = 0.0
+        self._attempt_s = 0.0
+        """A moving average of the duration of attempts."""
         self._was_full = False
         """Whether the last claim was full, meaning that it may have left due work behind."""
         self._last_full_claim_at = 0.0
         self._full_claim_omissions: frozenset[tuple[str, str]] = frozenset()
         """The kinds of work, destinations and tenants that the last full claim omitted for lack of free slots."""
         self._drained_omissions: frozenset[tuple[str, str]] = frozenset()
-        self._drained_until = 0.0
-        """Until this time, a claim that omits all of ``_drained_omissions`` is assumed to find nothing."""
+        self._drained_at = -math.inf
+        """When a claim that omitted ``_drained_omissions`` last left nothing behind."""
+        self._last_handlers: set[str] = set()
+        self._has_one_backlog = False
+        """Whether one job handler served the last two claims, so that the round robin tries all others first."""
         self._scanned_flows = 0
         """A lower bound on the per-destination queues (flows) that consecutive empty claims have scanned."""
         self.is_pausing = False
@@ -104,6 +115,14 @@ class ClaimPlanner:
     def should_pace(self) -> bool:
         """Whether to pause before the next claim, because a failing backlog competes with other tenants."""
         return self._batch_size is not None and self._batch_size.should_pause
+
+    @property
+    def should_gather(self) -> bool:
+        """Whether to wait a moment for a larger claim, which saves statements but leaves the free slots idle.
+
+        Only short jobs lose by that. Quicker ones finish during the wait, and for longer ones it is negligible.
+        """
+        return self._slots.in_webhook_slots > 0 or not _SHORT_FROM_S < self._attempt_s < _SHORT_TO_S
 
     @property
     def is_prefetching(self) -> bool:
@@ -171,14 +190,18 @@ class ClaimPlanner:
             self._full_claim_omissions, self._last_full_claim_at = self._last_plan.omitted, time.monotonic()
         elif self._last_plan.partial:
             # This claim left out the busiest work and found little else, so do not repeat it immediately.
-            self._drained_omissions, self._drained_until = self._last_plan.omitted, time.monotonic() + _BULK_PAUSE_S
+            self._drained_omissions, self._drained_at = self._last_plan.omitted, time.monotonic()
+        handlers = {lease.handler for lease in claimed.leases}
+        self._has_one_backlog = len(handlers) == 1 and handlers == self._last_handlers and WEBHOOK not in handlers
+        self._last_handlers = handlers
         if self._batch_size is not None:
             self._batch_size.observe(claimed.leases, self._slots.failures, is_backlog=self._was_full and is_more_due)
         self._was_full = is_more_due
         return is_more_due
 
-    def released(self, lease: Lease) -> None:
+    def released(self, lease: Lease, duration_s: float = 0.0) -> None:
         """Record that an attempt ended, which may make room for work that the last claim omitted."""
+        self._attempt_s += (duration_s - self._attempt_s) / 32
         if omitted := self._last_plan.omitted:
             webhook_scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
             if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS,)):
@@ -190,7 +213,8 @@ class ClaimPlanner:
 
     def _is_drained(self, plan: ClaimPlan) -> bool:
         """Return whether ``plan`` would probably find nothing, because a recent claim emptied all that it covers."""
-        return time.monotonic() < self._drained_until and plan.omitted >= self._drained_omissions
+        pause_s = _LONG_BULK_PAUSE_S if self._has_one_backlog and plan.omits_jobs else _BULK_PAUSE_S
+        return time.monotonic() < self._drained_at + pause_s and plan.omitted >= self._drained_omissions
 
     def _plan(self, starting_count: int, *, bulk: bool) -> ClaimPlan | None:
         """Size a claim to the free job and webhook slots, omitting a kind that has none. None means wait.

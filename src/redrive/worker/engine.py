@@ -26,7 +26,7 @@ from redrive.ledger.base import Ledger
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
-from redrive.worker.claim_planner import PAUSE_S, ClaimPlan, ClaimPlanner
+from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.drain import FINAL_FLUSH_TIMEOUT_S as FINAL_FLUSH_TIMEOUT_S
 from redrive.worker.drain import drain
@@ -358,10 +358,10 @@ class Worker:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = self._claim_failures
         while not self._stopping.is_set():
-            if self.is_recycling:
+            if self.is_recycling and self._pending_claim is None:
                 await exit_condition.wait_until_finished()
                 return
-            request = await self._request_claim()
+            request = self._pending_claim or await self._request_claim()
             if request is None:
                 continue
             leases: Sequence[Lease] = ()
@@ -372,14 +372,13 @@ class Worker:
                 leases = claimed.leases
                 self._process_claim_result(claimed)
                 is_more_due = self._planner.received(claimed)
+                if is_more_due:
+                    self._claim_early(leases)
                 earlier_webhooks = self._slots.in_webhook_slots
                 self._start_leases(claimed, request.plan)
                 is_prefetching = self._outcome_writer.lingers = self._planner.is_prefetching
-                if is_more_due and not is_prefetching:
-                    if self._planner.should_pace:
-                        await self._pace()
-                    # Give the new attempts a moment to finish, so that the next claim is a full batch.
-                    await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
+                if is_more_due and not is_prefetching and self._pending_claim is None:
+                    await self._pause_between_claims(earlier_webhooks)
                 elif not (is_more_due or request.plan.partial):
                     # The claim covered all work that could start, and nothing more is due.
                     if not leases and await exit_condition.is_met(claimed, self._blocked_claim):
@@ -388,12 +387,34 @@ class Worker:
                         await asyncio.sleep(0)  # start the handlers before the query for the next due time
                     await self._wait_for_work(request.plan, exit_condition.poll_timeout_s())
             except Exception as exc:
-                self._pending_claim = None
+                if self._pending_claim is request:
+                    self._pending_claim = None
                 self._prefetcher.return_all()
                 self._slots.requeue(leases)
                 await run_unless_stopped(self._stopping, asyncio.sleep(failures.record_failure(exc)))
             else:
                 failures.record_success()
+
+    def _claim_early(self, starting: Sequence[Lease]) -> None:
+        """If many slots stay free beside ``starting``, claim for them now, so that the ledger works while those run.
+
+        Call this before starting them, because the event loop runs tasks in the order of their creation.
+        """
+        if self._slots.free - len(starting) < SMALL_CLAIM:
+            return
+        if self._stopping.is_set() or self._exclusive_attempts.is_active or self._planner.is_prefetching:
+            return
+        if self._slots.webhooks is not None and any(lease.handler == WEBHOOK for lease in starting):
+            return  # a destination's room is known only once its webhooks have started
+        if (plan := self._plan_claim(len(starting))) and not plan.omitted and plan.size >= SMALL_CLAIM:
+            self._send_claim(plan)
+
+    async def _pause_between_claims(self, earlier_webhooks: int) -> None:
+        """Slow down a failing backlog, and let quick attempts finish, so that the next claim is a full batch."""
+        if self._planner.should_pace:
+            await self._pace()
+        if self._planner.should_gather:
+            await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
 
     async def _pace(self) -> None:
         """Leave the worker and the database idle for a moment, or until new work is announced."""
@@ -497,7 +518,7 @@ class Worker:
         """Report a finished attempt to the load tracking and claim planner. After a cleanup job, claim again."""
         if self._siblings is not None and executor_of(lease.handler) != WEBHOOK:
             self._siblings.job_ended(duration_s)
-        self._planner.released(lease)
+        self._planner.released(lease, duration_s)
         if self._recycler is not None:
             self._recycler.attempt_ended(lease.handler)
             if self._recycler.is_due:
@@ -517,13 +538,16 @@ class Worker:
             self.burst.reset_idle_timer()
             self._mechanism.hint()
 
-    def _plan_claim(self) -> ClaimPlan | None:
-        """Plan the next claim. Return None if the worker has no room, or while unrecorded outcomes are backing up."""
+    def _plan_claim(self, claimed_count: int = 0) -> ClaimPlan | None:
+        """Plan the next claim, leaving slots for ``claimed_count`` deliveries that are about to start.
+
+        Return None if the worker has no room, or while unrecorded outcomes are backing up.
+        """
         if self.is_recycling:
             return None
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
-        outcome_writer, starting_count = self._outcome_writer, self._prefetcher.count
+        outcome_writer, starting_count = self._outcome_writer, self._prefetcher.count + claimed_count
         # A delivery that must run alone is claimed by itself, once the other attempts have ended.
         if self._exclusive_attempts.is_active:
             # An attempt that is stuck or has lost its lease may run for ever.
