@@ -16,8 +16,9 @@ from benchmarks.scenario import DATABASES, ROOT, Context, Figures, Row, RunFaile
 from benchmarks.support.versions import prepare_sources
 from benchmarks.support.worker_command import TIMEOUT_S, environment
 
-LAST_RELEASE = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"][-1]
-RELEASE, RELEASE_COMMIT = LAST_RELEASE["version"], LAST_RELEASE["commit"]
+RELEASES = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"]
+COMMITS = {release["version"]: release["commit"] for release in RELEASES}
+RELEASE = RELEASES[-1]["version"]
 JOBS = 3_000
 TITLES = {
     "drain": "no-op jobs",
@@ -31,8 +32,10 @@ TITLES = {
 class Versions:
     """One long-lived process and ledger for each version, database and mode of the ``child`` module."""
 
-    def __init__(self, context: Context, child: str = "benchmarks.release.child", count: int = JOBS) -> None:
-        sources = prepare_sources(RELEASE_COMMIT, context.folder)
+    def __init__(
+        self, context: Context, child: str = "benchmarks.release.child", count: int = JOBS, release: str = RELEASE
+    ) -> None:
+        sources = prepare_sources(COMMITS[release], context.folder)
         self._context, self._child, self._count = context, child, context.scaled(count)
         self._sources = {"current": sources["current"], "release": sources["baseline"]}
         self._children: dict[tuple[str, str, str], subprocess.Popen[bytes]] = {}

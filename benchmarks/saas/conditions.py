@@ -13,6 +13,8 @@ KEEP_ALIVE_S = 60
 """How long the receiver keeps an idle connection."""
 BATCH = 1000
 SHORTEST_JOB_S, LONGEST_JOB_S = 0.005, 0.05
+LONGER_JOBS = 10
+"""The factor that turns those into jobs of 50 to 500 ms."""
 
 # The peers get the concurrency that redrive has by default.
 ASYNC_SLOTS = 100

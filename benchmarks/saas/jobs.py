@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.support.services.pgbouncer import PgBouncer
 
-from benchmarks.saas.conditions import SYNC_SLOTS, job_duration_s
+from benchmarks.saas.conditions import LONGEST_JOB_S, SYNC_SLOTS, job_duration_s
 from benchmarks.saas.processes import Workers
 from benchmarks.saas.queues import PostgresQueue, Queue, RedriveQueue
 from benchmarks.saas.rig import Rig, arrivals, batches
@@ -23,15 +23,16 @@ POOLED_RATE = 10
 BACKLOG, WARM_UP_JOBS, MEASURED_JOBS = 10_000, 500, 3_000
 
 
-def short_jobs(rig: Rig, system: type[Queue], *, has_limit: bool = True) -> Figures:
+def short_jobs(rig: Rig, system: type[Queue], *, has_limit: bool = True, duration_factor: int = 1) -> Figures:
     """Run jobs of 5 to 50 ms from a backlog, ``SYNC_SLOTS`` at a time, and measure them after a warm-up.
 
-    ``occupancy`` is the share of the slots' time that the jobs use.
+    ``duration_factor`` makes jobs longer and fewer. ``occupancy`` is the share of the slots' time that the jobs use.
     """
-    backlog, first = rig.context.scaled(BACKLOG), rig.context.scaled(WARM_UP_JOBS)
-    last = first + rig.context.scaled(MEASURED_JOBS)
+    first = rig.context.scaled(WARM_UP_JOBS // duration_factor)
+    last = first + rig.context.scaled(MEASURED_JOBS // duration_factor)
+    backlog = rig.context.scaled(BACKLOG // duration_factor, minimum=2 * last)
     with system.open(rig) as queue:
-        queue.concurrency, queue.jobs_wait = SYNC_SLOTS, True
+        queue.concurrency, queue.duration_factor = SYNC_SLOTS, duration_factor
         if has_limit:
             queue.set_limit()
         queue.fill(range(backlog))
@@ -39,8 +40,9 @@ def short_jobs(rig: Rig, system: type[Queue], *, has_limit: bool = True) -> Figu
             costs = _measure_starts(queue, workers, first, last)
             starts = sorted((start, number) for number, start in enumerate(workers.job_starts) if start)
     elapsed_s = starts[last][0] - starts[first][0]
-    work_s = sum(job_duration_s(number) for _, number in starts[first:last])
-    if work_s > 1.02 * SYNC_SLOTS * elapsed_s and rig.context.scale >= 1:
+    work_s = duration_factor * sum(job_duration_s(number) for _, number in starts[first:last])
+    # The last jobs finish after the measured interval.
+    if work_s > SYNC_SLOTS * (elapsed_s + duration_factor * LONGEST_JOB_S) and rig.context.scale >= 1:
         raise RunFailed(f"more than {SYNC_SLOTS} jobs ran at a time")
     return {**costs, "rate": (last - first) / elapsed_s, "occupancy": work_s / elapsed_s / SYNC_SLOTS}
 

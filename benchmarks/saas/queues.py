@@ -36,7 +36,7 @@ class Queue(ABC):
 
     concurrency = ASYNC_SLOTS
     sends_webhooks = False
-    jobs_wait = False
+    duration_factor = 0
 
     def __init__(self, rig: Rig, stack: ExitStack, handlers: int) -> None:
         self.rig, self.stack, self.handlers = rig, stack, handlers
@@ -79,7 +79,7 @@ class Queue(ABC):
             handlers=self.handlers,
             receiver_port=self.receiver_port,
             lookup_s=LOOKUP_S,
-            jobs_wait=self.jobs_wait,
+            duration_factor=self.duration_factor,
         )
         variables = {"SSL_CERT_FILE": str(self.rig.receiver.ca_file)} if self.sends_webhooks else {}
         return run_workers(self.worker_command(), options, processes=processes, jobs=jobs, **variables)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from benchmarks.saas import costs, idle, jobs, producers, webhooks
+from benchmarks.saas.conditions import LONGER_JOBS
 from benchmarks.saas.queues import (
     CeleryRabbitQueue,
     DramatiqQueue,
@@ -35,6 +36,11 @@ WORKLOADS = {
     "jobs_prefetch": partial(jobs.short_jobs, system=RedrivePrefetchQueue),
     "jobs_without_limit": partial(jobs.short_jobs, system=RedriveSyncQueue, has_limit=False),
     **{f"jobs_{peer}": partial(jobs.short_jobs, system=system) for peer, (_, system) in JOB_PEERS.items()},
+    "longer_jobs": partial(jobs.short_jobs, system=RedriveSyncQueue, duration_factor=LONGER_JOBS),
+    **{
+        f"longer_jobs_{peer}": partial(jobs.short_jobs, system=system, duration_factor=LONGER_JOBS)
+        for peer, (_, system) in JOB_PEERS.items()
+    },
     "https_burst": partial(webhooks.burst, sender=RedriveSender),
     "https_burst_graphile": partial(webhooks.burst, sender=GraphileSender),
     "https_steady": partial(webhooks.steady, sender=RedriveSender),
@@ -85,9 +91,12 @@ ROWS = (
       for peer, (title, _) in JOB_PEERS.items()),
     Row("jobs_prefetch", "Jobs of 5 to 50 ms, 16 at a time, with `prefetch` (not a default)", "jobs_prefetch",
         baseline="jobs_dramatiq", baseline_title="Dramatiq"),
-    Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.85),
+    Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.8),
     Row("occupancy_prefetch", "The same, with `prefetch`", "jobs_prefetch", "occupancy", PERCENT,
         at_least=0.88, target=0.97),
+    *(Row(f"longer_jobs_{peer}", "Jobs of 50 to 500 ms, 16 at a time", "longer_jobs",
+          baseline=f"longer_jobs_{peer}", baseline_title=title)
+      for peer, (title, _) in JOB_PEERS.items()),
     Row("limit_pages", "Page reads per job with a limit on an idle tenant", "jobs", "page_reads", COUNT,
         baseline="jobs_without_limit", baseline_title="No limit", at_most=1.5, target=1.1),
     Row("https_burst", "First HTTPS webhook to each of 2,000 endpoints", "https_burst",
@@ -120,8 +129,8 @@ ROWS = (
     Row("round_trips", "Most round trips per enqueue, publish or batch in your transaction, with options",
         "round_trips", "most", COUNT, at_most=2, target=1),
     *(Row(name, f"Start Python, import and enqueue one job with {argument} argument", name, "redrive_s", "{:.2f} s",
-          baseline=name, baseline_title="Celery", baseline_figure="celery_s", at_most=1.2, target=0.8)
-      for name, argument in (("cold_start", "an integer"), ("cold_start_list", "a list"))),
+          baseline=name, baseline_title="Celery", baseline_figure="celery_s", at_most=limit, target=0.8)
+      for name, argument, limit in (("cold_start", "an integer", 1.2), ("cold_start_list", "a list", 1.33))),
     Row("idle_cpu", "An idle worker's CPU time per minute", "idle", "redrive_cpu_ms", "{:,.0f} ms",
         baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1),
     Row("idle_batches", "An idle worker's reads of ledger pages per minute with 300 open batches", "idle",

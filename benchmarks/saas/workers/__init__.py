@@ -28,8 +28,8 @@ class WorkerOptions:
     receiver_port: int
     """0 if the worker sends no webhooks."""
     lookup_s: float
-    jobs_wait: bool
-    """Whether jobs take ``job_duration_s``. Otherwise they do nothing."""
+    duration_factor: int
+    """Jobs take this multiple of ``job_duration_s``. With 0, they do nothing."""
 
 
 def load_options() -> tuple[WorkerOptions, Callable[[int], None], Callable[[int], Awaitable[None]]]:
@@ -38,13 +38,13 @@ def load_options() -> tuple[WorkerOptions, Callable[[int], None], Callable[[int]
 
     def sync_job(n: int) -> None:
         starts[n] = time.monotonic()
-        if options.jobs_wait:
-            time.sleep(job_duration_s(n))
+        if options.duration_factor:
+            time.sleep(options.duration_factor * job_duration_s(n))
 
     async def async_job(n: int) -> None:
         starts[n] = time.monotonic()
-        if options.jobs_wait:
-            await asyncio.sleep(job_duration_s(n))
+        if options.duration_factor:
+            await asyncio.sleep(options.duration_factor * job_duration_s(n))
 
     with Path(READY_FILE).open("a") as file:
         file.write(".")

@@ -20,7 +20,7 @@ async def main() -> None:
     for number in range(options.handlers):
         app.task(name=f"job_{number}")(async_job)
     polling = {"fetch_job_polling_interval": float(sys.argv[1])} if sys.argv[1:] else {}
-    slots = 1 if options.jobs_wait else options.concurrency  # for short jobs, faster than 2, 4 or 8 slots each
+    slots = 1 if options.duration_factor else options.concurrency  # for short jobs, faster than 2, 4 or 8 slots each
     async with app.open_async(), asyncio.TaskGroup() as workers:
         for _ in range(options.concurrency // slots):
             workers.create_task(app.run_worker_async(concurrency=slots, **polling))
