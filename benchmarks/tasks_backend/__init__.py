@@ -1,1 +1,1 @@
-"""The cost of the django.tasks backend."""
+"""The django.tasks backend, against app.task and other queues for Django."""
