@@ -47,6 +47,15 @@ def accept(app: Redrive, method: str, key: Any, conn: Any = None) -> Any:
     return app.publish("a.b", 1, event_id=key, connection=conn)
 
 
+def test_first_enqueue_of_a_connection_compiles_only_the_short_path(url: str) -> None:
+    with application(url) as app, psycopg.connect(url, options="-c track_functions=pl") as conn:
+        assert app.enqueue("job", 1, key=UNIQUE, pool="mail", connection=conn).created
+        ((compiled_characters,),) = conn.execute(
+            "SELECT sum(length(prosrc)) FROM pg_stat_xact_user_functions JOIN pg_proc ON oid = funcid"
+        )
+    assert compiled_characters < 8_000  # the general path alone has about 7,700
+
+
 # --- races ----------------------------------------------------------------------------------------------
 
 

@@ -21,6 +21,41 @@ SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off 
 #variable_conflict use_column
 DECLARE
   now_us   bigint := {schema}.clock_us();
+  limited  boolean := ceilings AND {schema}.ceilings_1();
+BEGIN
+  PERFORM {schema}.check_environment(env);
+  IF mode & 12 > 0 THEN
+    PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
+  END IF;
+  IF cardinality(kind) = 1 AND policies = '{}' AND NOT limited THEN
+    -- The short path for the most common call, a single new job. It needs no subtransaction.
+    seq := nextval('{schema}.delivery_seq');
+    INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (seq, now_us, ids, hashes)
+    ON CONFLICT (delivery_id) DO NOTHING;
+    IF FOUND THEN
+      PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), ARRAY[seq], keys::json, ids, hashes, payloads, ends,
+                                      now_us);
+      IF mode & 2 = 2 THEN
+        PERFORM pg_notify('{schema}', '');
+      END IF;
+      ord := 1;
+      decided := 'created';
+      RETURN NEXT;
+      RETURN;
+    END IF;
+  END IF;
+  RETURN QUERY SELECT * FROM {schema}.accept_calls_1(kinds, kind, calls, keys, ids, hashes, payloads, ends, policies, path,
+                                                     producer, mode, limited, now_us);
+END
+$$;
+
+-- The general case of accept_2. It is a separate function so that a connection that enqueues one job does not compile it.
+CREATE OR REPLACE FUNCTION {schema}.accept_calls_1(kinds text, kind int[], calls int[], keys text, ids bytea, hashes bytea,
+                                                   payloads bytea, ends int[], policies text, path text, producer text,
+                                                   mode int, limited boolean, now_us bigint)
+RETURNS TABLE (ord int, seq bigint, decided text, info text) LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+DECLARE
   again_us bigint := now_us - 2000000 - (mode >> 4) * 1000::bigint;
   n        int := coalesce(cardinality(kind), 0);
   wide     int := length(hashes) / nullif(n, 0);
@@ -34,30 +69,8 @@ DECLARE
   whys     text[] := '{}';                 -- the limit that each of those calls exceeded
   over     record;
   flagged  bigint := 0;
-  limited  boolean := ceilings AND {schema}.ceilings_1();
   assume_new boolean := n >= 50 AND NOT limited;   -- on the first pass only
 BEGIN
-  PERFORM {schema}.check_environment(env);
-  IF mode & 12 > 0 THEN
-    PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
-  END IF;
-  IF n = 1 AND policies = '{}' AND NOT limited THEN
-    -- The short path for the most common call, a single new job. It needs no subtransaction.
-    seq := nextval('{schema}.delivery_seq');
-    dealt := ARRAY[seq];
-    INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (dealt[1], now_us, ids, hashes)
-    ON CONFLICT (delivery_id) DO NOTHING;
-    IF FOUND THEN
-      PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), dealt, keys::json, ids, hashes, payloads, ends, now_us);
-      IF mode & 2 = 2 THEN
-        PERFORM pg_notify('{schema}', '');
-      END IF;
-      ord := 1;
-      decided := 'created';
-      RETURN NEXT;
-      RETURN;
-    END IF;
-  END IF;
   LOOP
     verdicts := NULL;
     BEGIN
@@ -168,7 +181,7 @@ BEGIN
     RETURN;
   END IF;
   PERFORM {schema}.note_repeats_1(array_agg(u.seq ORDER BY u.o), array_agg(u.decided ORDER BY u.o), now_us,
-                                  accept_2.path, accept_2.producer)
+                                  accept_calls_1.path, accept_calls_1.producer)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   WHERE u.seq IS NOT NULL AND (u.decided = 'conflict' OR (u.decided = 'duplicate' AND u.call <> ALL (refused)))
   HAVING count(*) > 0;
@@ -182,6 +195,7 @@ BEGIN
   ORDER BY u.o;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.accept_calls_1 TO PUBLIC;   -- see submit.sql
 
 -- Insert deliveries that are all new and of one kind, which needs no join. See insert_deliveries_1.
 CREATE OR REPLACE FUNCTION {schema}.insert_alike_1(kind json, dealt bigint[], keys json, ids bytea, hashes bytea,
@@ -298,9 +312,9 @@ $$;
 -- Raise unless the ledger matches env: an environment name, or name@creation_time to identify one specific ledger.
 CREATE OR REPLACE FUNCTION {schema}.check_environment(env text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  known {schema}.ledger;
+  known record;
 BEGIN
-  SELECT l.* INTO known FROM {schema}.ledger l;
+  SELECT l.environment, l.created_at::text INTO known FROM {schema}.ledger l;  -- || is cheapest to plan on text
   IF env = known.environment || '@' || known.created_at OR env = known.environment OR env IS NULL THEN
     RETURN;
   ELSIF split_part(env, '@', 1) = known.environment THEN

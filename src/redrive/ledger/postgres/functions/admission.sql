@@ -5,7 +5,8 @@
 -- would add a fifth to the cost of the call.
 CREATE OR REPLACE FUNCTION {schema}.ceilings_1() RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 BEGIN
-  RETURN EXISTS (SELECT 1 FROM {schema}.gate g WHERE g.max_waiting IS NOT NULL);
+  PERFORM FROM {schema}.gate g WHERE g.max_waiting IS NOT NULL LIMIT 1;  -- cheaper to plan than EXISTS
+  RETURN FOUND;
 END
 $$;
 
