@@ -160,6 +160,14 @@ def live_columns(db: Connection, table: str) -> dict[str, LiveColumn]:
     return {column[0]: LiveColumn._make(column[1:]) for column in columns}
 
 
+def live_column_types(db: Connection, tables: Sequence[str]) -> dict[str, dict[str, str]]:
+    """Read the types of the :func:`live_columns` of many tables, in one round trip."""
+    if dialect_of(db) == "sqlite":
+        return {table: {name: column.type for name, column in live_columns(db, table).items()} for table in tables}
+    types = db.scalars(statement("archive_column_types"), {"tables": list(map(quote_table, tables))})
+    return {table: columns or {} for table, columns in zip(tables, types, strict=True)}
+
+
 def use_exact_text(db: Connection) -> None:
     """Make values convert to text and back without loss, until the transaction ends."""
     if dialect_of(db) == "postgres":

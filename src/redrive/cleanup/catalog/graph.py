@@ -203,6 +203,11 @@ class Node:
         """Whether these rows are children of rows in the same table, as reposts are."""
         return bool(self.path) and self.path[-1].table == self.path[-1].parent
 
+    @property
+    def can_gain_rows(self) -> bool:
+        """Whether the path lacks a foreign key, so that locking it does not keep others from adding rows."""
+        return not all(link.enforced for link in self.path)
+
     def parent_key_protections(self) -> Iterator[tuple[Protection, TableLink]]:
         """Yield the holds on a parent's key as holds on the link's own columns, which outlive the parent row."""
         for owner in self.owners:
@@ -366,6 +371,11 @@ class Graph:
         """All nodes, parents first."""
         return list(self.root.walk())
 
+    @property
+    def has_dependents(self) -> bool:
+        """Whether removing a swept row can delete other rows, or reset their references."""
+        return bool(self.deletion_order or self.nullified)
+
     @cached_property
     def affected_nodes(self) -> list[Node]:
         """The nodes of all tables that a sweep changes and must check for legal holds, starting with :attr:`nodes`.
@@ -447,6 +457,17 @@ class Graph:
             or node.set_null
             or node in exempt
         ]
+
+    @cached_property
+    def rechecked_nodes(self) -> list[Node]:
+        """The nodes that can gain a protected row despite a batch's locks, and their parents.
+
+        Every other row was locked before its holds were tested, and a foreign key makes new rows wait for the batch.
+        """
+        if not (self.is_postgres and any(node.can_gain_rows for node in self.locked_nodes)):
+            return []
+        nodes = dict.fromkeys([*self.affected_nodes, *(cleared for node in self.nodes for cleared in node.set_null)])
+        return [node for node in nodes if any(near.can_gain_rows for near in (node, *node.children, *node.set_null))]
 
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""

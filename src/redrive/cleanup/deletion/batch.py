@@ -16,14 +16,15 @@ from sqlalchemy import Connection
 
 from redrive._compat import lazy_names
 from redrive.cleanup.database.columns import expression
+from redrive.cleanup.database.compilation import precompile
 from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
 from redrive.cleanup.deletion.rejections import RejectedRows
-from redrive.cleanup.deletion.removal import RemovedRows, remove
+from redrive.cleanup.deletion.removal import RemovedRows, removal_statements, remove
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
-from redrive.cleanup.selection.rows import Rows
+from redrive.cleanup.selection.rows import Rows, scope_shape
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -181,21 +182,38 @@ def process_batch(
     )
 
 
+def compile_batch(db: Connection, rows: Rows, delivery: str) -> None:
+    """Build and compile the statements of a partition's next batch, which takes seconds for a large schema.
+
+    Call this in a read transaction before :func:`process_batch`, so that new legal holds do not wait for it.
+    """
+    if (pending := _read_pending(db, rows, delivery)) is None:
+        return
+    scope, unvisited = (replace(scope, as_of=0) for scope in pending)  # a batch always sets this bound
+    cache_key = (compile_batch, scope_shape(scope), scope_shape(unvisited))
+    if cache_key not in rows.built:
+        precompile(db, [*removal_statements(db, rows, unvisited), *rows.closing_counts(scope)])
+        rows.built[cache_key] = True
+
+
 def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
     """Count, without locks, up to ``limit`` rows that a partition's next batch may remove."""
+    if (pending := _read_pending(db, rows, delivery)) is None:
+        return 0
+    _, unvisited = pending
+    return len(db.execute(*rows.next_positions_query(unvisited, limit=limit)).all())
+
+
+def _read_pending(db: Connection, rows: Rows, delivery: str) -> tuple[Scope, Scope] | None:
+    """Return a partition's scope and the part after its cursor, or None if its next batch will remove nothing."""
     partition = db.execute(sa.select(PARTITION).where(PARTITION.c.delivery == delivery)).one_or_none()
     if partition is None or partition.result is not None or not rows.policy.enabled:
-        return 0
+        return None
     sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
     if sweep.cancelled_at is not None or not rows.graph.can_continue_sweep(sweep.subject):
-        return 0
-    return len(
-        db.execute(
-            *rows.next_positions_query(
-                Scope.for_partition(partition.bounds, sweep.cutoff_at).starting_after(partition.cursor), limit=limit
-            )
-        ).all()
-    )
+        return None
+    scope = Scope.for_partition(partition.bounds, sweep.cutoff_at)
+    return scope, scope.starting_after(partition.cursor)
 
 
 def _read_boundaries(

@@ -18,6 +18,7 @@ from redrive.cleanup.deletion.batch import (
     BatchResult,
     NoPartition,
     PartitionResult,
+    compile_batch,
     count_pending,
     handover_delay_us,
     process_batch,
@@ -291,6 +292,9 @@ class Cleaner:
         if policy.name not in self._warned_policies:  # another process may have started the sweep
             self._warned_policies.add(policy.name)
             log_zone_warnings(rows.graph)
+        if rows.graph.has_dependents:
+            with target.read_transaction(statement_ms=policy.statement_timeout) as db:
+                compile_batch(db, rows, delivery)
         withdrawal = self._ledger().peek_sync(lambda tx: find_withdrawal(tx, policy.name, policy.version))
         is_withdrawn = withdrawal is not None and withdrawal.tenants is None
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archives.archive import Archiver
+from redrive.cleanup.archives.archive import Archiver, copy_statements
 from redrive.cleanup.catalog.graph import Node
 from redrive.cleanup.catalog.references import read_cascades
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
@@ -57,6 +57,30 @@ def _is_one_statement(rows: Rows) -> bool:
     return rows.graph.single_statement and not (tables_for(rows.policy) and rows.graph.nullified)
 
 
+def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Asked]:
+    """Yield the statements with which :func:`remove` handles related tables, with parameters that match no row."""
+    graph, parameters = rows.graph, rows.key_parameters(scope, [])
+    yield first_statement(db, rows, rows.policy, scope, 0)
+    if graph.is_postgres and not graph.single_statement:
+        yield from ((lock, parameters) for lock in rows.locks)
+        yield rows.removable_keys_query(scope, keys=[])
+    if rows.policy.function is not None:
+        return
+    yield from ((recheck, parameters) for recheck in rows.rechecks.values())
+    copying = copy_statements(db, rows) if tables_for(rows.policy) else None
+    if copying is not None:
+        copying.refresh_columns(db)
+        if graph.is_postgres:
+            yield copying.table_locks, {}
+    actions = [*((deletion, parameters) for deletion in rows.child_deletions), rows.remove(scope, keys=[])]
+    for node, (action, values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
+        yield from ((rows.reference_updates[referrer], values) for referrer in node.set_null)
+        if copying is not None and (copying.copies(node) or node is graph.root):
+            yield from copying.executions(node, action, values)
+        else:
+            yield action, values
+
+
 def remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str = ""
 ) -> RemovedRows:
@@ -94,7 +118,7 @@ def _remove(
     keys, child_count = [row_key(position[1:]) for position in positions], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
-            acquire_locks(db, lock, rows.parameters(scope, keys))
+            acquire_locks(db, lock, rows.key_parameters(scope, keys))
         keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
     if policy.function is not None and keys:
         with preserve_locks(db):
@@ -132,17 +156,24 @@ def _remove_with_children(
         return _remove_roots(db, rows, scope, keys, archiver), 0
     while keys:
         with db.begin_nested() as savepoint:
-            parameters = rows.parameters(scope, keys)
-            deletions = zip(rows.graph.deletion_order, rows.child_deletions, strict=True)
-            child_count = sum(
-                _delete_rows(db, rows, node, deletion, parameters, archiver) for node, deletion in deletions
-            )
-            removed_keys = _remove_roots(db, rows, scope, keys, archiver)
+            removed_keys, child_count = _try_removal(db, rows, scope, keys, archiver)
             if len(removed_keys) >= len(keys):
                 return removed_keys, child_count
             savepoint.rollback()
         keys = removed_keys
     return [], 0
+
+
+def _try_removal(
+    db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None
+) -> tuple[list[Key], int]:
+    """Remove descendants and then ``keys``. If fewer keys are returned, the caller must roll back and try those."""
+    parameters, child_count = rows.key_parameters(scope, keys), 0
+    for node, deletion in zip(rows.graph.deletion_order, rows.child_deletions, strict=True):
+        child_count += _delete_rows(db, rows, node, deletion, parameters, archiver)
+        if node in rows.rechecks and len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
+            return free_keys, 0
+    return _remove_roots(db, rows, scope, keys, archiver), child_count
 
 
 def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:

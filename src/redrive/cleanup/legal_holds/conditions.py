@@ -58,8 +58,11 @@ class Conditions:
         self.held: list[Test] = []
         self.blocked: list[tuple[str, Test]] = []
         """The other tests, each with the table that blocks the row."""
+        self._node_tests: dict[Node, list[Test]] = {}
         for node in graph.affected_nodes:
+            held_count, blocked_count = len(self.held), len(self.blocked)
             self._add_node_tests(node)
+            self._node_tests[node] = [*self.held[held_count:], *(test for _, test in self.blocked[blocked_count:])]
         if origins := [self._origin(node) for node in graph.affected_nodes if node.owners]:
             self.held.append(any_held_owner(graph, origins, self.is_held))
         self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
@@ -68,6 +71,15 @@ class Conditions:
             # Keep PostgreSQL from turning the tests into joins. It can then hash a small hold table, and cannot choose
             # table scans whose cost it considers negligible beside a walk to the owners.
             self.free = self.free.is_(sa.true())
+
+    @cached_property
+    def still_free(self) -> Test:
+        """The part of :attr:`free` that another transaction can make false after a batch has taken its locks."""
+        nodes = self._graph.rechecked_nodes
+        tests = [test for node in nodes for test in self._node_tests.get(node, ())]
+        if origins := [self._origin(node) for node in nodes if node.owners]:
+            tests.append(any_held_owner(self._graph, origins, self.is_held))
+        return and_(*(~test for test in tests)).is_(sa.true()) if tests else sa.true()
 
     @cached_property
     def by_source(self) -> list[tuple[Node | Owner, Protection, Test]]:
@@ -256,6 +268,10 @@ class Conditions:
         return self._exists_in_descendants(
             tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
         )
+
+    def has_descendants(self, node: Node) -> Test:
+        """Test whether any row of ``node`` belongs to the swept row."""
+        return self._any_descendant(node, self._row_of(node), sa.true())
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is the current row of the swept table, or descends from it."""

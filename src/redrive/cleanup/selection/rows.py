@@ -6,7 +6,7 @@ Names are validated and quoted, and values are parameters. The only SQL text is 
 from __future__ import annotations
 
 import json
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, wraps
@@ -52,6 +52,11 @@ Asked = tuple[Any, dict[str, Any]]
 """A statement and its parameters, ready for ``execute``."""
 
 
+def scope_shape(scope: Scope) -> tuple[bool, ...]:
+    """Return which optional bounds are unset. Scopes of the same shape share their statements."""
+    return tuple(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of))
+
+
 def cached_statement(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
     """Decorate a SQL statement builder so that it caches the statement and returns it with its bind parameters.
 
@@ -61,7 +66,7 @@ def cached_statement(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked
 
     @wraps(build)
     def build_query(rows: Rows, scope: Scope, **extra_params: Any) -> Asked:
-        cache_key = (build, *(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of)))
+        cache_key = (build, scope_shape(scope))
         if cache_key not in rows.built:
             rows.built[cache_key] = build(rows, scope)
         return rows.built[cache_key], rows.parameters(scope, **extra_params)
@@ -124,9 +129,10 @@ class Rows:
         """Statements that lock the other rows on which removing ``keys`` depends.
 
         These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
-        Run each with :func:`acquire_locks`.
+        Run each with :func:`acquire_locks`. Each level of descendants has its own statement, whose snapshot includes
+        the rows that were added while the batch waited for their parents.
         """
-        graph, lock_queries, origins = self.graph, [], []
+        graph, locks_by_depth, origins = self.graph, defaultdict(list), []
         for node in (graph.root, *graph.locked_nodes):
             table, row_filter = self._table, self.matches_keys
             if node.path:
@@ -136,9 +142,10 @@ class Rows:
                     self.conditions.descends_from(node, table, row_filter),
                     condition(None if link.enforced else link.where),
                 )
-                lock_queries.append(_count_query(_for_update(sa.select(1).select_from(table).where(row_filter))))
+                locks_by_depth[len(node.path)].append(lock_query(table, row_filter))
             origins.append(self._lock_origin(node, table, row_filter))
-        return [*lock_queries, *lock_owners(graph, origins)]
+        levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
+        return [*levels, *lock_owners(graph, origins)]
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
@@ -175,29 +182,50 @@ class Rows:
             table = self.graph.table(node.table)
             link = node.path[-1]
             matches = condition(self.graph.link_where(link, "AND"))
-            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter), matches]
+            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter(node)), matches]
             if link.table == link.parent:  # a row that refers to itself is deleted as the parent
                 filters.append(times.is_not_true(join_condition(link, table, table)))
             deletions.append(sa.delete(table).where(*filters, *self.conditions.not_held_conditions(node, table)))
         return deletions
 
+    @cached_property
+    def rechecks(self) -> dict[Node, Any]:
+        """For each deletion that repeats hold tests, the query for the ``keys`` with which the batch may continue.
+
+        Such a deletion leaves the rows of a key that has become protected. The protection may end again before the
+        next statement, so the query also looks for remaining rows, which a cascade would delete without a copy.
+        """
+        queries = {}
+        for node in set(self.graph.rechecked_nodes).intersection(self.graph.deletion_order):
+            queries[node] = sa.select(*_labelled_values(self._key)).where(self._locked_rows_filter(node))
+            if node.path[-1].enforced and not node.is_in_parent_table:
+                queries[node] = queries[node].where(~self.conditions.has_descendants(node))
+        return queries
+
+    @cached_property
+    def reference_updates(self) -> dict[Node, Any]:
+        """For each ``set_null`` child, the statement that clears its references to ``keys`` or their descendants."""
+        updates = {}
+        for referrer in (referrer for node in self.graph.nodes for referrer in node.set_null):
+            table, link = self.graph.table(referrer.table), referrer.path[-1]
+            matches = condition(self.graph.link_where(link, "AND"))
+            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter(referrer)), matches]
+            updates[referrer] = sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null()))
+        return updates
+
     def clear_references(self, db: Connection, node: Node, parameters: dict[str, Any]) -> None:
         """Clear the references of a node's ``set_null`` children. Call this just before deleting the node's rows."""
         for referrer in node.set_null:
-            table, link = self.graph.table(referrer.table), referrer.path[-1]
-            matches = condition(self.graph.link_where(link, "AND"))
-            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter), matches]
-            db.execute(sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null())), parameters)
+            db.execute(self.reference_updates[referrer], parameters)
 
-    @cached_property
-    def _locked_rows_filter(self) -> Test:
-        """The SQL condition that matches the rows in the ``keys`` parameter, which the batch has locked for removal.
+    def _locked_rows_filter(self, node: Node) -> Test:
+        """Match the swept rows in the ``keys`` parameter, which the batch has locked, for a statement on ``node``.
 
-        On PostgreSQL, a child table without a foreign key can gain a protected row despite the lock. In that case the
-        condition also checks again that each row is removable.
+        On PostgreSQL, a child table without a foreign key can gain a protected row despite the lock. Statements on
+        that child, its parent and its descendants therefore repeat their tests.
         """
-        if self.graph.is_postgres and any(not link.enforced for node in self.graph.locked_nodes for link in node.path):
-            return and_(self.matches_keys, self.conditions.free)
+        if node in self.graph.rechecked_nodes:
+            return and_(self.matches_keys, self.conditions.still_free)
         return self.matches_keys
 
     @cached_statement
@@ -205,7 +233,7 @@ class Rows:
         """Apply the policy's action to the locked ``keys``, and return the keys affected."""
         # Deleting children can change the outcome of ``where``, or fire a trigger that updates the parent's age.
         row_filter = (
-            self._locked_rows_filter
+            self._locked_rows_filter(self.graph.root)
             if self.graph.root.children or self.graph.root.set_null
             else and_(self.matches_keys, self.is_due(scope))
         )
@@ -298,14 +326,29 @@ class Rows:
 
     def count_held_without_hold(self, db: Connection, scope: Scope, held_count: int) -> int:
         """Count those of the ``held_count`` expired rows that no open hold protects."""
-
-        def count(test: Test) -> int:
-            query = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope), test.is_(sa.true()))
-            return db.execute(query, self.parameters(scope)).scalar_one()
-
-        if (is_protected := self.conditions.under_open_hold) is None or count(is_protected) >= held_count:
+        if self.conditions.under_open_hold is None or db.scalar(*self._protected_count(scope)) >= held_count:
             return 0
-        return count(and_(~is_protected, or_(*self.conditions.held)))  # a hold may have ended between the two counts
+        return int(db.scalar(*self._unprotected_count(scope)))  # a hold may have ended between the two counts
+
+    @cached_statement
+    def _protected_count(self, scope: Scope) -> Any:
+        assert self.conditions.under_open_hold is not None
+        return self._count_expired(scope, self.conditions.under_open_hold)
+
+    @cached_statement
+    def _unprotected_count(self, scope: Scope) -> Any:
+        assert self.conditions.under_open_hold is not None
+        return self._count_expired(scope, and_(~self.conditions.under_open_hold, or_(*self.conditions.held)))
+
+    def _count_expired(self, scope: Scope, test: Test) -> Any:
+        return sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope), test.is_(sa.true()))
+
+    def closing_counts(self, scope: Scope) -> Iterator[Asked]:
+        """Yield the queries with which a partition's last batch ordinarily counts the remaining rows."""
+        yield self.any_expired_query(scope)
+        yield self.outcomes(scope)
+        if self.conditions.under_open_hold is not None:
+            yield self._protected_count(scope)
 
     def count_unreadable(self, db: Connection) -> int:
         """Count the policy's rows whose age is set but unreadable. Only SQLite can have any, and scans the table."""
@@ -516,6 +559,10 @@ class Rows:
         params |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **extra_params}
         return {f"1{name}": value for name, value in params.items()}
 
+    def key_parameters(self, scope: Scope, keys: Sequence[Key]) -> dict[str, Any]:
+        """Return the :meth:`parameters` without positions. SQLAlchemy compiles a statement for each set of names."""
+        return self.parameters(replace(scope, after=None, upto=None), keys)
+
     def _refuse_blob(self, _: bytes) -> NoReturn:
         """Reject a key that was written after the sweep's check."""
         message = f"a key of {self.policy.table} is a BLOB, which is not supported"
@@ -563,8 +610,10 @@ def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any]) -> None
         previous, locked = locked, set(db.execute(lock, parameters))
 
 
-def _count_query(query: Any) -> Any:
-    return sa.select(sa.func.count()).select_from(query.subquery())
+def lock_query(table: sa.FromClause, row_filter: Test) -> sa.Select[Any]:
+    """Build the statement that locks the matching rows and returns only their number."""
+    locked_rows = _for_update(sa.select(1).select_from(table).where(row_filter))
+    return sa.select(sa.func.count()).select_from(locked_rows.subquery())
 
 
 def _for_update(query: Any) -> Any:

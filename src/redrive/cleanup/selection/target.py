@@ -36,6 +36,8 @@ LONG_TIMEOUT_MS: Final = 600_000
 """Idle and statement timeout for transactions that do not block others: reads, and starting a sweep."""
 SCHEMA_CACHE_TTL_S: Final = 60.0
 """How long a worker caches reflected columns and foreign keys."""
+COMPILED_CACHE_SIZE: Final = 2500
+"""The number of compiled statements to keep. A batch needs a few for each of up to 500 paths to child tables."""
 WRITER_PAUSE_RATIO: Final = 0.5
 """The pause for other SQLite writers after a transaction, as a fraction of its duration."""
 UNTRUSTED: Final = "untrusted:"
@@ -319,6 +321,7 @@ def _postgres_engine(url: str) -> Engine:
         isolation_level="READ COMMITTED",
         max_overflow=-1,
         hide_parameters=True,
+        query_cache_size=COMPILED_CACHE_SIZE,
     )
 
 
@@ -337,7 +340,14 @@ def _sqlite_engine(url: str, *, is_ledger_file: bool) -> Engine:
             conn.execute("PRAGMA wal_autocheckpoint = 0")  # the ledger's writer checkpoints between writes
         return conn
 
-    engine = sa.create_engine("sqlite://", creator=connect, poolclass=QueuePool, max_overflow=-1, hide_parameters=True)
+    engine = sa.create_engine(
+        "sqlite://",
+        creator=connect,
+        poolclass=QueuePool,
+        max_overflow=-1,
+        hide_parameters=True,
+        query_cache_size=COMPILED_CACHE_SIZE,
+    )
 
     @event.listens_for(engine, "begin")
     def begin(db: Connection) -> None:

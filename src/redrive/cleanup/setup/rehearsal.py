@@ -12,10 +12,11 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.checks.check import PolicyFinding
+from redrive.cleanup.database.compilation import precompile
 from redrive.cleanup.database.guard import share_guard
 from redrive.cleanup.database.tables import statement
 from redrive.cleanup.deletion.rejections import describe_rejection, find_rejection
-from redrive.cleanup.deletion.removal import remove
+from redrive.cleanup.deletion.removal import removal_statements, remove
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.restores.restore_rehearsal import rehearse_restore
@@ -95,6 +96,9 @@ class _SampleTrial:
         policy, step, errors = self._policy, "sweep", list[PolicyFinding]()
         sweep = f"{policy.name}:rehearsal-{secrets.token_hex(8)}"
         try:
+            if self._rows.graph.has_dependents:
+                with self._target.read_transaction() as db:
+                    precompile(db, list(removal_statements(db, self._rows, scope)))
             with self._target.dry_run_transaction(
                 lock_ms=min(policy.lock_timeout, LOCK_TIMEOUT_MS),
                 statement_ms=min(policy.statement_timeout, STATEMENT_TIMEOUT_MS),

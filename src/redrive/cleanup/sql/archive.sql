@@ -13,6 +13,14 @@ ORDER BY attnum
 SELECT name, '', hidden > 1, "notnull" AND dflt_value IS NULL AND hidden = 0, dflt_value
 FROM pragma_table_xinfo(:name) WHERE hidden <> 1 ORDER BY cid
 
+-- name: archive_column_types (postgres)
+-- For each table, the names and types of archive_columns.
+SELECT (
+    SELECT json_object_agg(attname, format_type(atttypid, -1) ORDER BY attnum) FROM pg_attribute
+    WHERE attrelid = to_regclass(name) AND attnum > 0 AND NOT attisdropped)
+FROM unnest(CAST(:tables AS text[])) WITH ORDINALITY AS listed (name, place)
+ORDER BY place
+
 -- name: exact_text (postgres)
 -- Make the text form of values exact, whatever the role's settings are.
 SELECT set_config('extra_float_digits', '3', true), set_config('intervalstyle', 'postgres', true),
