@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.billing import EXPIRED_PER_ORGANIZATION, billing_policies, create_billing_schema
+from tests.cleanup.guard_recorder import record_guarded_transactions
+from tests.cleanup.projects import CHILDREN_PER_PROJECT, PROJECT_POLICIES, create_project_schema
 from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
@@ -61,6 +63,28 @@ def test_batch_with_32_ownership_paths_sends_few_statements_and_keeps_the_held_i
             assert sum(map(len, statements)) <= 100_000
             is_kept = "SELECT n FROM generate_series(0, :last) AS n JOIN invoices ON id = uuid_of(n) ORDER BY n"
             assert db.scalars(sa.text(is_kept), {"last": EXPIRED_PER_ORGANIZATION - 1}).all() == [*range(len(moves))]
+
+
+@pytest.mark.promise("sweep-keeps-what-is-held")
+def test_holds_wait_for_one_short_statement_per_cascade_and_none_is_compiled_meanwhile(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    create_project_schema(swept.url, expired=3, live=1)
+    swept.do(
+        "INSERT INTO legal_hold VALUES ('acme', 'p4')",
+        "UPDATE result5 SET run5_id = 'p4/1' WHERE id = 'p3/1'",  # this row of p3 inherits the hold
+    )
+    with swept.app(projects={**PROJECT_POLICIES["projects"], "batch": 1, "statement_timeout": "5m"}) as app:
+        app.sweeps.run("projects")
+        with record_guarded_transactions() as batches:
+            app.run(burst=True)
+    assert swept.notes("project") == ["p3", "p4"]
+    assert swept.count("redrive_archive_row") == 2 * (1 + CHILDREN_PER_PROJECT)
+    assert len(batches) >= 3  # the first, one with a cursor, and one that counts the held project
+    for batch in batches:
+        assert len(batch.statements) <= 155
+        assert sum(map(len, batch.statements)) <= 650_000
+        assert [sql[:200] for sql in batch.compiled if '"public".' in sql] == []
+        assert len(batch.compiled) <= 12  # on redrive's own tables and the catalog
 
 
 DAY_S = 86_400
