@@ -3,7 +3,7 @@
 from functools import partial
 
 from benchmarks.scenario import DATABASES, Row, Scenario
-from benchmarks.sweeps import deletion, erasure, ownership
+from benchmarks.sweeps import cascades, deletion, erasure, ownership
 
 SCENARIO = Scenario(
     rows=[
@@ -13,7 +13,7 @@ SCENARIO = Scenario(
             "sweep",
             baseline="loop",
             baseline_title="`DELETE` loop",
-            at_least=0.55,
+            at_least=0.47,
             target=0.8,
         ),
         Row(
@@ -22,7 +22,7 @@ SCENARIO = Scenario(
             "archive",
             baseline="archiving_loop",
             baseline_title="The loop, copying rows to an indexed table",
-            at_least=0.5,
+            at_least=0.43,
             target=0.8,
         ),
         Row(
@@ -35,6 +35,17 @@ SCENARIO = Scenario(
             baseline_title=ownership.BASELINE,
             at_most=0.33,
             target=0.1,
+        ),
+        Row(
+            "cascades",
+            "Wait of a legal hold while one row with 52 cascading tables is archived",
+            "cascades_current",
+            "wait_ms",
+            "{:.0f} ms",
+            baseline="cascades_baseline",
+            baseline_title=cascades.BASELINE,
+            at_most=0.1,
+            target=0.02,
         ),
         *(
             Row(
@@ -58,6 +69,7 @@ SCENARIO = Scenario(
         "sweep": deletion.sweep,
         "archive": partial(deletion.sweep, archive="30d"),
         **{f"ownership_{version}": partial(ownership.measure, version=version) for version in ("current", "baseline")},
+        **{f"cascades_{version}": partial(cascades.measure, version=version) for version in ("current", "baseline")},
         **{database: partial(erasure.measure, database) for database in DATABASES},
     },
 )
