@@ -182,6 +182,8 @@ class HotPath:
                 self._backlogged_routes.update(route_ids)
             else:
                 self._backlogged_routes.difference_update(route_ids)
+                if not (info["complete"] or claimed.closed or solo):
+                    rotation.restart(route_ids)
             if has_backlog or solo or claimed.solo or (claimed.needs_recheck and (claimed.full or without)):
                 return claimed  # the deliveries that it left behind may become available at any moment
             return self._move_positions(route_ids, position, info, claimed)

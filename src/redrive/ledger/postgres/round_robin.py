@@ -123,6 +123,14 @@ class PostgresRotation:
             return True
         return False
 
+    def restart(self, routes: Iterable[int]) -> None:
+        """Forget the tenant served last for routes that have no due deliveries left, so that no tenant loses a turn.
+
+        All workers end a backlog at the same tenant. They start the next one apart: see ``starting_share_1``.
+        """
+        drained = set(routes)
+        self._at = {(route, lane): cursor for (route, lane), cursor in self._at.items() if route not in drained}
+
     def save_positions(self, info: dict[str, Any]) -> None:
         """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from.
 

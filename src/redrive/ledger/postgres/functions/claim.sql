@@ -57,8 +57,8 @@ DECLARE
   parking   record;                        -- see parking_summary_1
   unparking boolean;                       -- parked deliveries may be next, and only select_fairly_1 unparks them
   throttled boolean;                       -- the search met throttled deliveries
-  ready_routes bigint[];
-  permit_seqs  bigint[] := '{}';
+  candidates  bigint[] := of_routes;       -- the routes that may have a ready delivery
+  permit_seqs bigint[] := '{}';
 BEGIN
   -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
@@ -117,15 +117,17 @@ BEGIN
     IF solo THEN
       c := {schema}.select_solo_1(c, of_routes);
     ELSE
-      ready_routes := CASE WHEN cardinality(of_routes) > 4 THEN {schema}.ready_routes_1(of_routes) ELSE of_routes END;
       -- Beside limits, look for a single flow only if the worker's last claim found one.
       IF c.room > 0 AND (NOT c.gated OR (cardinality(low_flows) = 1 AND NOT unparking)) THEN
         c.low_flows := low_flows;
         c.low_ats := low_ats;
-        c := {schema}.select_only_flow_1(c, ready_routes);
+        IF cardinality(candidates) > 4 THEN
+          candidates := {schema}.skip_idle_routes_1(candidates, 2, 2);
+        END IF;
+        c := {schema}.select_only_flow_1(c, candidates);
       END IF;
       IF c.room > 0 AND c.hops > 0 THEN
-        c := {schema}.select_fairly_1(c, ready_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
+        c := {schema}.select_fairly_1(c, candidates, retries, redrives, at_routes, at_lanes, at_shares, at_left,
                                       flow_lines, flow_shares, flow_flows, low_flows, low_ats);
         wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
       END IF;
@@ -232,23 +234,30 @@ BEGIN
 END
 $$;
 
--- Return those of the routes that have a ready delivery, in the same order. The scan skips from one such route to the
--- next, so idle handlers cost nothing.
-CREATE OR REPLACE FUNCTION {schema}.ready_routes_1(of_routes bigint[]) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+-- Remove idle routes until the first ready_count routes have a ready delivery in a lane up to max_lane. The order is
+-- kept. A probe for an idle route lands on the nearest ready one, which rules out all routes between the two. The cost
+-- is therefore low both when most routes are idle and when most are ready.
+CREATE OR REPLACE FUNCTION {schema}.skip_idle_routes_1(INOUT routes bigint[], max_lane int, ready_count int)
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  ready constant bigint[] := ARRAY(
-    WITH RECURSIVE r (route) AS (
-      SELECT 9223372036854775807
-      UNION ALL
-      SELECT (SELECT s.route FROM {schema}.delivery_state s
-              WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route < r.route
-              ORDER BY s.route DESC, s.lane DESC LIMIT 1)
-      FROM r WHERE r.route IS NOT NULL)
-    SELECT r.route FROM r);
+  nth     int := 1;
+  wanted  bigint;
+  nearest bigint;
 BEGIN
-  RETURN ARRAY(SELECT r.route FROM unnest(of_routes) r (route) WHERE r.route = ANY (ready));
+  WHILE nth <= least(ready_count, cardinality(routes)) LOOP
+    wanted := routes[nth];
+    nearest := (SELECT s.route FROM {schema}.delivery_state s
+                WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND (s.route, s.lane) <= (wanted, max_lane)
+                ORDER BY s.route DESC, s.lane DESC LIMIT 1);
+    IF nearest = wanted THEN
+      nth := nth + 1;
+    ELSE
+      routes := ARRAY(SELECT r.route FROM unnest(routes) r (route) WHERE r.route > wanted OR r.route <= nearest);
+    END IF;
+  END LOOP;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.skip_idle_routes_1 TO PUBLIC;   -- see claim_parking.sql
 
 -- If at most one flow is ready and no limit applies to it, select its deliveries by priority and age, and set hops to 0
 -- because there is nothing else to search. Otherwise, select nothing. The claim's low_* are as for take_1.

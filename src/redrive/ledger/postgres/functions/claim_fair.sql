@@ -16,15 +16,32 @@ CREATE OR REPLACE FUNCTION {schema}.select_fairly_1(INOUT c {schema}.claim, of_r
 LANGUAGE plpgsql AS $$
 DECLARE
   routes   bigint[]; lanes int[];          -- the queues to serve
-  known    int;                            -- initial number of queues; later entries are second passes
+  known    int;                            -- the number of first passes; later entries are second passes
+  unseen   bigint[] := '{}';               -- routes that have not been examined for first attempts
   nth      int := 0;
   repeats  int := retries + redrives;      -- the quota that retries and replays share
   quota    int; room int; at int;
   position jsonb;
 BEGIN
-  SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.lines_1(of_routes) l;
+  IF cardinality(of_routes) <= 4 THEN
+    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.lines_1(of_routes) l;
+  ELSE
+    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.repeat_lines_1(of_routes) l;
+    unseen := of_routes;
+  END IF;
   known := cardinality(routes);
-  WHILE c.room > 0 AND nth < cardinality(routes) LOOP
+  WHILE c.room > 0 LOOP
+    -- One route usually fills the claim, so add them one at a time. The other lanes' quotas depend on the first one.
+    IF nth IN (0, known) AND unseen <> '{}' THEN
+      unseen := {schema}.skip_idle_routes_1(unseen, 0, 1);
+      IF unseen <> '{}' THEN
+        routes := routes[:known] || unseen[1] || routes[known + 1:];
+        lanes := lanes[:known] || 0 || lanes[known + 1:];
+        known := known + 1;
+        unseen := unseen[2:];
+      END IF;
+    END IF;
+    EXIT WHEN nth = cardinality(routes);
     nth := nth + 1;
     quota := c.room;
     IF nth > known THEN
@@ -47,7 +64,8 @@ BEGIN
           at := i;
         END IF;
       END LOOP;
-      c := {schema}.select_in_turn_1(c, routes[nth], lanes[nth], quota, coalesce(at_shares[at], -1),
+      c := {schema}.select_in_turn_1(c, routes[nth], lanes[nth], quota,
+                                     coalesce(at_shares[at], {schema}.starting_share_1(c.worker)),
                                      coalesce(at_left[at], 0), flow_lines, flow_shares, flow_flows, low_flows, low_ats);
     END IF;
     IF quota < room AND room - c.room >= quota THEN
@@ -84,6 +102,7 @@ DECLARE
   from_share bigint := origin;
   around     boolean := false;
   is_first   boolean := true;
+  first_hops constant int := c.hops;
   rest       int := quota;
   is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
   tops_up    boolean := false;             -- the first step served all of its 80 flows, and met no limit
@@ -92,6 +111,7 @@ DECLARE
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
   seqs bigint[]; has_seqs boolean;
   limited    boolean;
+  may_bind   boolean;                      -- a limit may stop a flow, so select from one flow at a time
   amount     int;
   dealt      record;                       -- their quotas: see deal_1
   took       record;
@@ -103,8 +123,6 @@ BEGIN
   LOOP
     spread := CASE WHEN NOT c.gated OR is_narrow THEN least(512, rest) WHEN tops_up THEN least(80, rest) ELSE 80 END;
     step := {schema}.turns_1(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
-    from_share := step.from_share;
-    around := step.around;
     EXIT WHEN step.f_share IS NULL;        -- other workers have claimed everything
 
     IF c.gated THEN
@@ -118,10 +136,8 @@ BEGIN
       c := {schema}.lock_limits_1(c, states, limits, opens);
       IF is_narrow AND 0 <> ANY (states)
          AND (step.some_left OR (NOT step.circle AND {schema}.limits_bind_1(c, states, limits, weights))) THEN
-        -- Sharing a limit fairly, and passing over throttled flows, need a wider view. Start again.
+        -- Sharing a limit fairly, and passing over throttled flows, need a wider view. Repeat the step.
         is_narrow := false;
-        from_share := origin;
-        around := false;
         CONTINUE;
       END IF;
       IF c.full_gates <> '{}' THEN
@@ -132,19 +148,22 @@ BEGIN
                                 {schema}.flows_to_park_1(c, states, limits, opens));
       END IF;
     END IF;
+    from_share := step.from_share;
+    around := step.around;
     c.cut := c.cut OR step.some_left;
     c.hops := c.hops - cardinality(step.f_share);
     limited := c.gated AND 1 = ANY (states);
+    may_bind := limited AND (spread > rest OR rest > ANY (c.gate_rooms) OR array_to_string(limits, '') LIKE '%+%');
 
     -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
-    amount := CASE WHEN limited THEN {schema}.passable_1(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
+    amount := CASE WHEN may_bind THEN {schema}.passable_1(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
     dealt := {schema}.deal_1(step.f_share, weights, states, first_share, left_over, amount,
                              greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
                              step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
 
     room := c.room;
     starved := NULL;
-    IF limited THEN
+    IF may_bind THEN
       counts := '{}';
       FOR i IN 1 .. cardinality(step.f_share) LOOP
         before := c.room;
@@ -166,9 +185,13 @@ BEGIN
       took := {schema}.take_1(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, step.f_head, rest, c.now_us,
                               low_flows, low_ats);
       counts := took.counts;
-      c.selected := c.selected || took.got;
-      c.room := c.room - cardinality(took.got);
-      IF is_first AND step.circle AND c.room <= 0 THEN
+      IF limited THEN
+        c := {schema}.add_limited_1(c, took.got, step.f_share, step.f_flow, limits);
+      ELSE
+        c.selected := c.selected || took.got;
+        c.room := c.room - cardinality(took.got);
+      END IF;
+      IF is_first AND step.circle AND c.room <= 0 AND NOT limited THEN
         c.low_flows := took.low_flows;
         c.low_ats := took.low_ats;
       END IF;
@@ -176,7 +199,8 @@ BEGIN
     rest := rest - (room - c.room);
     tops_up := is_first AND room - c.room >= 80 AND 0 = ALL (states);
     is_first := false;
-    is_narrow := false;
+    -- A narrow step usually falls short because another worker has locked its rows, which needs no wider view.
+    is_narrow := is_narrow AND NOT step.circle AND first_hops - c.hops < 80;
 
     -- Record the tenant served last and its unused quota. A starved flow is served first next time.
     served := least(cardinality(counts), starved - 1);

@@ -193,6 +193,25 @@ BEGIN
 END
 $$;
 
+-- Call add_selected_1 for locked rows of several flows. shares, flows and limits are parallel arrays.
+CREATE OR REPLACE FUNCTION {schema}.add_limited_1(INOUT c {schema}.claim, places tid[], shares bigint[], flows bigint[],
+                                                  limits text[])
+LANGUAGE plpgsql AS $$
+DECLARE
+  part record;
+BEGIN
+  FOR i IN 1 .. cardinality(flows) LOOP
+    flows[i] := flows[i] # shares[i];      -- see claim_parking.sql
+  END LOOP;
+  FOR part IN SELECT limits[array_position(flows, s.flow # s.share)] AS gates, array_agg(s.ctid) AS ctids,
+                     array_agg(s.seq) AS seqs
+              FROM {schema}.delivery_state s WHERE s.ctid = ANY (places) GROUP BY 1 LOOP
+    c := {schema}.add_selected_1(c, part.ctids, part.seqs, part.gates);
+  END LOOP;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.add_limited_1 TO PUBLIC;   -- see claim_parking.sql
+
 -- Return how many more leases each limit scope allows. The caller must have locked their rows.
 --
 -- The result is the smaller of the remaining rate tokens and concurrency permits, or 0 if the scope was blocked while
@@ -272,6 +291,11 @@ BEGIN
   UPDATE {schema}.gate x SET tat_ns = greatest(x.tat_ns, now_us * 1000) + u.used * x.interval_ns
   FROM unnest(g_gates, g_used) u (gate, used)
   WHERE x.gate = u.gate AND u.used > 0 AND x.interval_ns IS NOT NULL;
+  IF NOT EXISTS (SELECT FROM {schema}.gate x
+                 WHERE x.gate = ANY (g_gates) AND (x.concurrency IS NOT NULL OR x.breaker > 0)) THEN
+    probes := '{}';
+    RETURN;
+  END IF;
   INSERT INTO {schema}.permit (gate, seq, fence)
   SELECT x.gate, s.seq, s.fence
   FROM unnest(p_seq, p_limits) r (seq, limits)

@@ -212,6 +212,9 @@ DECLARE
   f     record;
   quota int;
 BEGIN
+  IF pg_relation_size('{schema}.parked_flow') = 0 THEN   -- as in parking_summary_1
+    RETURN false;
+  END IF;
   FOR i IN 1 .. cardinality(flows) LOOP
     flows[i] := flows[i] # of_route # shares[i];
   END LOOP;

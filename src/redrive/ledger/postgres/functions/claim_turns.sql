@@ -15,6 +15,32 @@ BEGIN
 END
 $$;
 
+-- List only the replays and retries of lines_1. Routes that have none cost nothing.
+CREATE OR REPLACE FUNCTION {schema}.repeat_lines_1(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  WITH RECURSIVE line (route, lane) AS (
+    SELECT 9223372036854775807, 3::smallint
+    UNION ALL
+    SELECT x.route, x.lane FROM line l CROSS JOIN LATERAL (
+      SELECT s.route, s.lane FROM {schema}.delivery_state s
+      WHERE s.lane + 0 > 0 AND s.disposition + 0 = 0 AND s.hold + 0 = 0 AND s.stage + 0 = 0
+        AND (s.route, s.lane) < (l.route, l.lane)
+      ORDER BY s.route DESC, s.lane DESC LIMIT 1) x)
+  SELECT coalesce(array_agg(l.route ORDER BY array_position(of_routes, l.route), l.lane DESC), '{}'),
+         coalesce(array_agg(l.lane ORDER BY array_position(of_routes, l.route), l.lane DESC), '{}')
+  INTO l_route, l_lane
+  FROM line l WHERE l.route = ANY (of_routes);
+END
+$$;
+
+-- Return the share after which a worker starts a backlog. Workers that start together keep meeting each other's locked
+-- rows. Steps of the golden ratio spread any run of worker numbers evenly over the 63 bits of a share.
+CREATE OR REPLACE FUNCTION {schema}.starting_share_1(worker int) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+  SELECT ((((worker - 1) * 2654435769) & 4294967295) << 31) - 1
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.repeat_lines_1, {schema}.starting_share_1 TO PUBLIC;   -- see claim_parking.sql
+
 -- Find up to spread tenants after from_share, wrapping around as far as last_share, where the claim started. Return
 -- their next flows, about spread in total. If no tenant has several flows, f_head is each flow's first row.
 CREATE OR REPLACE FUNCTION {schema}.turns_1(of_route bigint, of_lane int, last_share bigint, INOUT from_share bigint,
@@ -228,7 +254,7 @@ BEGIN
 END
 $$;
 
--- Select and lock each flow's quota of deliveries, up to most in total, for flows without limits.
+-- Select and lock each flow's quota of deliveries, up to most in total, without checking limits.
 --
 --   f_head  each flow's first row, which may have changed since it was read
 --   low_*   in: the position at which to resume each flow, sorted by flow # lane; out: the positions reached

@@ -253,3 +253,8 @@ CREATE OR REPLACE FUNCTION {schema}.gate_rooms_1(of_gates bigint[], now_us bigin
 RETURNS TABLE (gate bigint, room int) LANGUAGE sql AS $$
   SELECT r.gate, r.room FROM {schema}.gate_rooms_2(of_gates, now_us, most) r
 $$;
+
+-- 0.8.0 refuses a ledger without this function.
+CREATE OR REPLACE FUNCTION {schema}.ready_routes_1(of_routes bigint[]) RETURNS bigint[] LANGUAGE sql STABLE AS $$
+  SELECT {schema}.skip_idle_routes_1(of_routes, 2, cardinality(of_routes))
+$$;
