@@ -235,25 +235,35 @@ END
 $$;
 
 -- Remove idle routes until the first ready_count routes have a ready delivery in a lane up to max_lane. The order is
--- kept. A probe for an idle route lands on the nearest ready one, which rules out all routes between the two. The cost
--- is therefore low both when most routes are idle and when most are ready.
+-- kept. A probe for an idle route lands on the nearest ready one below it, which rules out all routes between the two.
+-- Probing in the given order is quickest if most routes are ready, and from the highest number down if most are idle,
+-- so the search alternates.
 CREATE OR REPLACE FUNCTION {schema}.skip_idle_routes_1(INOUT routes bigint[], max_lane int, ready_count int)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  nth     int := 1;
-  wanted  bigint;
-  nearest bigint;
+  ready    bigint[] := '{}';
+  from_top boolean := false;
+  wanted   bigint;
+  nearest  record;
 BEGIN
-  WHILE nth <= least(ready_count, cardinality(routes)) LOOP
-    wanted := routes[nth];
-    nearest := (SELECT s.route FROM {schema}.delivery_state s
-                WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND (s.route, s.lane) <= (wanted, max_lane)
-                ORDER BY s.route DESC, s.lane DESC LIMIT 1);
-    IF nearest = wanted THEN
-      nth := nth + 1;
+  WHILE NOT routes[:ready_count] <@ ready LOOP
+    IF from_top THEN
+      wanted := (SELECT max(r.route) FROM unnest(routes) r (route) WHERE r.route <> ALL (ready));
     ELSE
-      routes := ARRAY(SELECT r.route FROM unnest(routes) r (route) WHERE r.route > wanted OR r.route <= nearest);
+      FOREACH wanted IN ARRAY routes LOOP
+        EXIT WHEN wanted <> ALL (ready);
+      END LOOP;
     END IF;
+    SELECT s.route, s.lane INTO nearest FROM {schema}.delivery_state s
+    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND (s.route, s.lane) <= (wanted, max_lane)
+    ORDER BY s.route DESC, s.lane DESC LIMIT 1;
+    IF nearest.lane <= max_lane THEN
+      ready := ready || nearest.route;
+    END IF;
+    IF wanted <> ALL (ready) THEN
+      routes := ARRAY(SELECT r.route FROM unnest(routes) r (route) WHERE r.route > wanted OR r.route <= nearest.route);
+    END IF;
+    from_top := NOT from_top AND wanted <> ALL (ready);
   END LOOP;
 END
 $$;
