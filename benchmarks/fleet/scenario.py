@@ -54,10 +54,11 @@ def with_limit(rig: Rig, processes: int, gate: Gate) -> Figures:
 
 
 def with_handlers(rig: Rig, handlers: int) -> Figures:
-    """Give one worker with four slots a backlog of no-op jobs for each handler."""
+    """Give one worker with four slots a backlog of no-op jobs for each handler, after a warm-up."""
     count = rig.context.scaled(JOBS // 2)
-    with FourSlotQueue.open(rig, handlers) as queue, queue.workers(jobs=count) as workers:
-        return drain(queue, workers, range(count))
+    with FourSlotQueue.open(rig, handlers) as queue, queue.workers(jobs=2 * count) as workers:
+        drain(queue, workers, range(count // 2))
+        return drain(queue, workers, range(count, 2 * count))
 
 
 pages_row = partial(Row, figure="page_reads", format=PAGES, at_most=2, target=1.1)
