@@ -40,7 +40,7 @@ def with_limit(rig: Rig, processes: int, gate: Gate) -> Figures:
     """Give the same workers three backlogs of short jobs: a warm-up, one without a limit, and one with it."""
     count = rig.context.scaled(JOBS)
     with RedriveSyncQueue.open(rig) as queue:
-        queue.jobs_wait = True
+        queue.duration_factor = 1
         with queue.workers(processes=processes, jobs=3 * count) as workers:
             running = "SELECT FROM redrive.worker WHERE stopped_at IS NULL"
             workers.wait_for("the workers to register", lambda: queue.admin.execute(running).rowcount == processes)

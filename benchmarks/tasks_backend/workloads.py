@@ -123,7 +123,7 @@ def _run_producer(deployment: Deployment, *arguments: object) -> Any:
 def _run_workers(deployment: Deployment, jobs: int) -> AbstractContextManager[Workers]:
     queue = QUEUES[deployment.queue]
     command = [sys.executable, "-m", f"{PROJECT}.worker", str(queue.processes), *queue.command.split()]
-    options = WorkerOptions(deployment.url, SYNC_SLOTS, handlers=1, receiver_port=0, lookup_s=0, jobs_wait=False)
+    options = WorkerOptions(deployment.url, SYNC_SLOTS, handlers=1, receiver_port=0, lookup_s=0, duration_factor=0)
     return run_workers(command, options, processes=queue.processes, jobs=jobs, **deployment.variables())
 
 
