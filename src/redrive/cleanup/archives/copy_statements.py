@@ -19,8 +19,8 @@ from redrive.cleanup.archive_storage.archive_store import (
 )
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.graph import Node, TableLink, TenantPath
-from redrive.cleanup.catalog.joins import Test, join_condition
-from redrive.cleanup.database.columns import TEXT, any_row, evaluate_on_row, quote_table
+from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.database.columns import TEXT, evaluate_on_row, quote_table
 from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.rows import Asked, Rows, lock_query, scope_shape
@@ -111,12 +111,12 @@ class CopyStatements:
     def originals(self) -> list[RowCopy]:
         """Return the temporary copies to make before the first deletion fires triggers that may change the rows."""
         if self.plan.changeable_tables and not self._originals:
-            root: Any = sa.delete(self._rows.conditions.table).where(self._rows.matches_keys)
-            nodes, deletions = [*self._graph.deletion_order, self._graph.root], [*self._rows.child_deletions, root]
+            selections = {node: self._rows.descendants(node) for node in self._graph.deletion_order}
+            selections[self._graph.root] = self._rows.conditions.table, self._rows.matches_keys
             self._originals = [
                 # A row key keeps searches from taking these copies for deleted rows.
-                self._select(node, deletion.table, deletion.whereclause, self._layout(node, None, list(key)))
-                for node, deletion in zip(nodes, deletions, strict=True)
+                self._select(node, table, condition, self._layout(node, None, list(key)))
+                for node, (table, condition) in selections.items()
                 if (key := self.plan.changeable_tables.get(node.table))
             ]
         return self._originals
@@ -142,17 +142,10 @@ class CopyStatements:
             survivors = copy if node.path else self._select(node, table, self._rows.matches_keys, layout)
             return CopyingDeletion(None, resets, copy, deletion, survivors.query)
         cells = array(self._values(node, table, layout)).label("cells")
-        childless_tests = list(self._childless_tests(node, table))
-        query = storing_query(layout, deletion.where(*childless_tests).returning(cells))
+        query = storing_query(layout, deletion.returning(cells))
         copy = RowCopy(layout, query, self._inherited_row(node, table, condition))
-        return CopyingDeletion(lock_query(table, condition) if resets or childless_tests else None, resets, copy)
-
-    def _childless_tests(self, node: Node, table: Any) -> Iterator[Test]:
-        """Yield the tests that spare a row which arrived with children after the batch had copied their table."""
-        for child in node.children if node.can_gain_rows else ():
-            if (link := child.path[-1]).enforced and not child.is_in_parent_table:
-                row = self._graph.table(child.table).alias()
-                yield ~any_row(row, join_condition(link, row, table), evaluate_on_row(link.where, row))
+        needs_lock = resets and node not in self._rows.late_locks
+        return CopyingDeletion(lock_query(table, condition) if needs_lock else None, resets, copy)
 
     def _build_reset(self, node: Node, link: TableLink) -> RowCopy:
         referrer, table = Node(link.table, (*node.path, link), declared=False), self._graph.table(link.table)

@@ -469,6 +469,19 @@ class Graph:
         nodes = dict.fromkeys([*self.affected_nodes, *(cleared for node in self.nodes for cleared in node.set_null)])
         return [node for node in nodes if any(near.can_gain_rows for near in (node, *node.children, *node.set_null))]
 
+    def late_row_key(self, node: Node) -> list[str]:
+        """Return the columns through which deleting a row that arrived after a batch's locks could harm other rows.
+
+        Foreign keys refer to these columns, so they identify every row that can be referred to.
+        """
+        if not (self.is_postgres and node.can_gain_rows):
+            return []
+        links = [referrer.path[-1] for referrer in (*node.children, *node.altered)]
+        links += [reference.link for reference in node.references]
+        if self.policy.archive_us is not None:
+            links += [link for link in self.nullified if link.parent == node.table]
+        return sorted({name for link in links if link.enforced for name in link.referred})
+
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""
         paths = [protection.tenant for protection in node.protections]

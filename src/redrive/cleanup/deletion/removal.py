@@ -16,7 +16,7 @@ from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
-from redrive.cleanup.selection.rows import Asked, Rows, acquire_locks, key_text, row_key
+from redrive.cleanup.selection.rows import LOCKED_KEYS, Asked, Rows, acquire_locks, key_text, row_key
 from redrive.errors import ConfigError
 
 
@@ -72,7 +72,12 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
         copying.refresh_columns(db)
         if graph.is_postgres:
             yield copying.table_locks, {}
-    actions = [*((deletion, parameters) for deletion in rows.child_deletions), rows.remove(scope, keys=[])]
+    yield from ((lock, parameters) for locks in rows.late_locks.values() for lock in locks)
+    actions = [
+        (deletion, parameters | {LOCKED_KEYS: []} if node in rows.late_locks else parameters)
+        for node, deletion in zip(graph.deletion_order, rows.child_deletions, strict=True)
+    ]
+    actions.append(rows.remove(scope, keys=[]))
     for node, (action, values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
         yield from ((rows.reference_updates[referrer], values) for referrer in node.set_null)
         if copying is not None and (copying.copies(node) or node is graph.root):
@@ -188,6 +193,9 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
 def _delete_rows(
     db: Connection, rows: Rows, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
 ) -> int:
+    if node in rows.late_locks:
+        locked_keys, *_ = [db.scalars(lock, parameters).all() for lock in rows.late_locks[node]]
+        parameters = parameters | {LOCKED_KEYS: locked_keys}
     if archiver is not None and archiver.copies(node):
         return len(archiver.delete(node, deletion, parameters))
     rows.clear_references(db, node, parameters)

@@ -28,6 +28,7 @@ from redrive.cleanup.database.columns import (
     any_row,
     columns_equal,
     condition,
+    evaluate_on_row,
     is_typed,
     parameter,
     read,
@@ -47,6 +48,8 @@ _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
 _CUTOFF: Final = sa.bindparam("1cutoff", type_=sa.BigInteger())
 _FALLBACK_CUTOFF: Final = sa.bindparam("1fallback", INVALID_CUTOFF, type_=sa.BigInteger())
 _SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
+LOCKED_KEYS: Final = "1locked"
+"""The parameter of a child's deletion that takes the result of its first statement in :attr:`Rows.late_locks`."""
 _FREE, _HELD = -2, -1
 Asked = tuple[Any, dict[str, Any]]
 """A statement and its parameters, ready for ``execute``."""
@@ -134,18 +137,37 @@ class Rows:
         """
         graph, locks_by_depth, origins = self.graph, defaultdict(list), []
         for node in (graph.root, *graph.locked_nodes):
-            table, row_filter = self._table, self.matches_keys
+            table, row_filter = self._rows_to_lock(node)
             if node.path:
-                table, link = graph.table(node.table), node.path[-1]
-                # Under a foreign key, also lock the rows that an update could bring into ``where``.
-                row_filter = and_(
-                    self.conditions.descends_from(node, table, row_filter),
-                    condition(None if link.enforced else link.where),
-                )
                 locks_by_depth[len(node.path)].append(lock_query(table, row_filter))
             origins.append(self._lock_origin(node, table, row_filter))
         levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
         return [*levels, *lock_owners(graph, origins)]
+
+    @cached_property
+    def late_locks(self) -> dict[Node, list[Any]]:
+        """Statements to run just before deleting from a node whose rows can arrive after :attr:`locks`, and cascade.
+
+        The first locks the node's rows and returns their keys. The others lock the rows that would be reset.
+        """
+        locks = {}
+        for node in filter(self.graph.late_row_key, self.graph.deletion_order):
+            table, row_filter = self._rows_to_lock(node)
+            own_lock = _for_update(sa.select(self._late_key_text(node, table)).where(row_filter))
+            locks[node] = [own_lock, *(lock_query(*self._rows_to_lock(altered)) for altered in node.altered)]
+        return locks
+
+    def _rows_to_lock(self, node: Node) -> tuple[sa.TableClause, Test]:
+        """Return a node's table, and the test for its rows that belong to ``keys``."""
+        if not node.path:
+            return self._table, self.matches_keys
+        table, link = self.graph.table(node.table), node.path[-1]
+        # Under a foreign key, also lock the rows that an update could bring into ``where``.
+        matches = condition(None if link.enforced else link.where)
+        return table, and_(self.conditions.descends_from(node, table, self.matches_keys), matches)
+
+    def _late_key_text(self, node: Node, table: sa.FromClause) -> ColumnElement[str]:
+        return sa.cast(sa.func.row(*(table.c[name] for name in self.graph.late_row_key(node))), TEXT).collate("C")
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
@@ -179,14 +201,36 @@ class Rows:
         """Statements that delete the descendants of ``keys``, in order."""
         deletions = []
         for node in self.graph.deletion_order:
-            table = self.graph.table(node.table)
-            link = node.path[-1]
-            matches = condition(self.graph.link_where(link, "AND"))
-            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter(node)), matches]
-            if link.table == link.parent:  # a row that refers to itself is deleted as the parent
-                filters.append(times.is_not_true(join_condition(link, table, table)))
-            deletions.append(sa.delete(table).where(*filters, *self.conditions.not_held_conditions(node, table)))
+            table, row_filter = self.descendants(node)
+            deletions.append(sa.delete(table).where(row_filter, *self._safe_cascade_tests(node, table)))
         return deletions
+
+    def descendants(self, node: Node) -> tuple[sa.TableClause, Test]:
+        """Return a child node's table, and the test for its rows that are to be deleted with ``keys``."""
+        table, link = self.graph.table(node.table), node.path[-1]
+        matches = condition(self.graph.link_where(link, "AND"))
+        filters = [self.conditions.descends_from(node, table, self._locked_rows_filter(node)), matches]
+        if link.table == link.parent:  # a row that refers to itself is deleted as the parent
+            filters.append(times.is_not_true(join_condition(link, table, table)))
+        return table, and_(*filters, *self.conditions.not_held_conditions(node, table))
+
+    def _safe_cascade_tests(self, node: Node, table: sa.FromClause) -> Iterator[Test]:
+        """Yield the tests that leave a late row in place unless it is locked and has no children.
+
+        A cascade also reaches rows that the DELETE cannot see. Only an earlier statement's lock rules those out.
+        """
+        if node not in self.late_locks:
+            return
+        # The subquery hides the array's size and IS TRUE prevents a join, so that PostgreSQL always hashes the keys.
+        locked_keys = sa.select(sa.bindparam(LOCKED_KEYS, type_=sa.ARRAY(TEXT))).scalar_subquery()
+        yield self._late_key_text(node, table).in_(sa.select(sa.func.unnest(locked_keys))).is_(sa.true())
+        for child in node.children:
+            if (link := child.path[-1]).enforced:
+                row = self.graph.table(child.table).alias()
+                is_child = [join_condition(link, row, table), evaluate_on_row(link.where, row)]
+                if child.is_in_parent_table:
+                    is_child.append(times.is_not_true(join_condition(link, row, row)))
+                yield ~any_row(row, *is_child)
 
     @cached_property
     def rechecks(self) -> dict[Node, Any]:
@@ -210,6 +254,8 @@ class Rows:
             table, link = self.graph.table(referrer.table), referrer.path[-1]
             matches = condition(self.graph.link_where(link, "AND"))
             filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter(referrer)), matches]
+            if referrer.can_gain_rows:  # a late row is not locked, so its flag can be set while the update runs
+                filters += self.conditions.not_held_conditions(referrer, table)
             updates[referrer] = sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null()))
         return updates
 
