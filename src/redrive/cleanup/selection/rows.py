@@ -372,9 +372,11 @@ class Rows:
 
     def count_held_without_hold(self, db: Connection, scope: Scope, held_count: int) -> int:
         """Count those of the ``held_count`` expired rows that no open hold protects."""
-        if self.conditions.under_open_hold is None or db.scalar(*self._protected_count(scope)) >= held_count:
+        if self.conditions.under_open_hold is None:
             return 0
-        return int(db.scalar(*self._unprotected_count(scope)))  # a hold may have ended between the two counts
+        if db.execute(*self._protected_count(scope)).scalar_one() >= held_count:
+            return 0
+        return int(db.execute(*self._unprotected_count(scope)).scalar_one())  # a hold may have ended since that count
 
     @cached_statement
     def _protected_count(self, scope: Scope) -> Any:
