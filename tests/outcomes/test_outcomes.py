@@ -57,8 +57,9 @@ def test_one_tenants_failing_backlog_does_not_stop_the_same_type_for_others(url)
     fault = Fault("http", "errors", 120, math.inf, tenant="acme")
     scenario = Scenario(0, "incident", "http", end=480, faults=[fault])
     scenario.add_jobs(Flow("http", "acme", "sync"), fault.start, 600)
-    for at in range(10, scenario.end - 15, 50):
-        scenario.add_jobs(Flow("http", "globex", "sync"), at)
+    for at in range(14, scenario.end - 15, 50):
+        scenario.add_jobs(Flow("http", "acme", "sync"), at)
+        scenario.add_jobs(Flow("http", "globex", "sync"), at + 1)
     assert_no_violations(scenario, url)
 
 
