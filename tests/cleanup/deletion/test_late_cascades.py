@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import psycopg
@@ -13,6 +10,7 @@ import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes
 from tests.cleanup.guard_recorder import record_guarded_transactions
+from tests.cleanup.open_writers import commit_when_awaited
 from tests.support.swept_support import POLICY, Swept
 
 from redrive.cleanup.deletion.batch import process_batch
@@ -49,26 +47,6 @@ def create_files(swept: Swept, action: str, archive: str | None) -> dict[str, An
     return {"notes": notes, "pages": {**POLICY, "table": "page", "holds": {"column": "held"}}}
 
 
-@contextmanager
-def commit_when_awaited(writer: psycopg.Connection[Any]) -> Iterator[None]:
-    """Commit the open transaction as soon as another one waits for it, or else at the end of the block."""
-    ended = threading.Event()
-    waiters = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
-
-    def commit() -> None:
-        while not ended.wait(0.005) and not writer.execute(waiters).fetchone():
-            pass
-        writer.commit()
-
-    with ThreadPoolExecutor(1) as pool:
-        committed = pool.submit(commit)
-        try:
-            yield
-        finally:
-            ended.set()
-            committed.result()
-
-
 @pytest.mark.parametrize("archive", ["archive", None])
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL", "NO ACTION"])
 @pytest.mark.parametrize("race", RACES)
@@ -103,8 +81,7 @@ def test_held_row_beneath_a_late_child_is_unchanged(
             held = writer.execute(held_pages).fetchall()
             assert db.exec_driver_sql(held_pages).all() == held
             kept = db.scalars(sa.text("SELECT id FROM note UNION SELECT id FROM file WHERE id > 0 ORDER BY 1")).all()
-            is_postponed = not any(is_contested)  # a page arrived just after the pages were deleted
-            assert kept == ([1, 11] if held or is_postponed else [])
+            assert kept == ([1, 11] if held else [])
         outcomes.add(bool(held))
         writer.execute("DELETE FROM page WHERE id < 0; DELETE FROM file WHERE id < 0")
         return is_contested

@@ -196,9 +196,8 @@ def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.Reuse
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:
     """Return the columns that identify a row whose reference is reset. Raises :class:`ConfigError` if none do."""
-    usable_columns = {*catalog.not_null_columns(link.table), *catalog.primary_key(link.table)}
-    for key in catalog.unique_keys(link.table):
-        if set(key) <= usable_columns and not set(link.columns) <= set(key):
+    for key in catalog.row_keys(link.table):
+        if not set(link.columns) <= set(key):
             return key
     raise ConfigError(
         f"{link.table} has no primary key, so a reset of {', '.join(link.columns)} could not be restored",

@@ -144,7 +144,7 @@ class CopyStatements:
         cells = array(self._values(node, table, layout)).label("cells")
         query = storing_query(layout, deletion.returning(cells))
         copy = RowCopy(layout, query, self._inherited_row(node, table, condition))
-        needs_lock = resets and node not in self._rows.late_locks
+        needs_lock = resets and node not in self._graph.late_nodes
         return CopyingDeletion(lock_query(table, condition) if needs_lock else None, resets, copy)
 
     def _build_reset(self, node: Node, link: TableLink) -> RowCopy:
@@ -152,6 +152,9 @@ class CopyStatements:
         key = list(self.plan.reset_keys[link])
         refers_to_deleted = self._rows.conditions.descends_from(referrer, table, self._rows.matches_keys)
         is_reset = sa.and_(refers_to_deleted, evaluate_on_row(link.where, table))
+        for cleared in node.set_null:
+            if cleared.path[-1] == link:
+                is_reset = sa.and_(is_reset, *self._rows.lock_tests(cleared, table))
         copy = self._select(referrer, table, is_reset, self._layout(referrer, [*key, *link.columns], key))
         return copy._replace(inherited_row=self._inherited_row(referrer, table, is_reset))
 

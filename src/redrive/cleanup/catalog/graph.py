@@ -64,6 +64,8 @@ class TableLink:
     """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
     cleared: tuple[str, ...] = field(default=(), compare=False)
     """The ``columns`` that a batch sets to NULL before it deletes the parent row, for a ``set_null`` child."""
+    has_partial_key: bool = field(default=False, compare=False)
+    """Whether a foreign key backs the link for only some rows, such as those of one partition."""
 
     @property
     def pairs(self) -> list[tuple[str, str]]:
@@ -184,6 +186,10 @@ class Node:
     """The foreign keys and declared children by which an archived row can refer to a deleted row."""
     set_null: list[Node] = field(default_factory=list)
     """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
+    unique_key: tuple[str, ...] = ()
+    """A readable key without NULLs, if there is one. Set only on PostgreSQL, if :attr:`can_gain_rows`."""
+    has_keys_per_part: bool = False
+    """Whether a key may repeat in another partition or inheriting table. Set together with ``unique_key``."""
 
     @property
     def can_be_held(self) -> bool:
@@ -469,18 +475,32 @@ class Graph:
         nodes = dict.fromkeys([*self.affected_nodes, *(cleared for node in self.nodes for cleared in node.set_null)])
         return [node for node in nodes if any(near.can_gain_rows for near in (node, *node.children, *node.set_null))]
 
-    def late_row_key(self, node: Node) -> list[str]:
-        """Return the columns through which deleting a row that arrived after a batch's locks could harm other rows.
+    @cached_property
+    def late_nodes(self) -> list[Node]:
+        """The nodes whose rows can arrive after a batch's first locks, and must be locked before they are changed."""
+        nodes = list(self.locked_nodes)
+        if self.policy.archive_us is not None:  # references are copied by one statement and reset by another
+            parents = {link.parent for link in self.nullified}
+            nodes += [near for node in self.nodes if node.table in parents for near in (node, *node.set_null)]
+        return [node for node in dict.fromkeys(nodes) if self.is_postgres and node.can_gain_rows]
 
-        Foreign keys refer to these columns, so they identify every row that can be referred to.
+    def late_row_key(self, node: Node) -> list[str]:
+        """Return the columns by which a batch recognises the rows that it has locked in one of :attr:`late_nodes`.
+
+        Without a unique key, these are the columns that link a row to others, so equal rows need the same locks.
         """
-        if not (self.is_postgres and node.can_gain_rows):
-            return []
-        links = [referrer.path[-1] for referrer in (*node.children, *node.altered)]
-        links += [reference.link for reference in node.references]
+        if node.unique_key:
+            return list(node.unique_key)
+        incoming = [referrer.path[-1] for referrer in (*node.children, *node.altered)]
+        incoming += [reference.link for reference in node.references]
         if self.policy.archive_us is not None:
-            links += [link for link in self.nullified if link.parent == node.table]
-        return sorted({name for link in links if link.enforced for name in link.referred})
+            incoming += [link for link in self.nullified if link.parent == node.table]
+        names = {name for link in incoming for name in link.referred}
+        names.update(*(link.columns for owner in node.owners for link in owner.path[0].links))
+        names.update(*(path.links[0].columns if path.links else [path.column] for path in self.tenant_paths(node)))
+        names.update(*(protection.names for protection in node.protections))
+        cleared = {name for link in self.nullified if link.table == node.table for name in link.cleared}
+        return sorted((names - cleared).union(node.path[-1].columns))
 
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""

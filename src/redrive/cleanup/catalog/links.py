@@ -77,7 +77,10 @@ def _child_link(
 
     for fk in to_parent:
         if set(columns) == set(fk.columns):
-            return TableLink(table, fk.columns, parent, fk.referred, child.where, is_enforced(fk))
+            enforced = is_enforced(fk)
+            return TableLink(
+                table, fk.columns, parent, fk.referred, child.where, enforced, has_partial_key=not enforced
+            )
 
     link = TableLink(table, columns, parent, key, child.where, enforced=False)
     if len(columns) != len(key):
@@ -91,9 +94,8 @@ def _child_link(
             raise ConfigError(message, param="children", hint=f'use table = "{partitioned_table}"')
     for fk in to_parent:
         if set(link.pairs) <= fk.pairs:  # a NULL in any of its other columns disables the foreign key
-            return replace(
-                link, enforced=is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.not_null_columns(table)}
-            )
+            enforced = is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.not_null_columns(table)}
+            return replace(link, enforced=enforced, has_partial_key=not enforced)
 
     # A child may also get the parent's key through a foreign key to one of its siblings.
     sibling_columns = {

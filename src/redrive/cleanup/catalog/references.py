@@ -203,7 +203,11 @@ class SchemaCatalog:
     def has_row_addresses(self, table: str) -> bool:
         """Return whether ``ctid`` identifies a row of a PostgreSQL table, and the role may read it."""
         is_undivided = not (self.is_partitioned(table) or self.parts(table)[1:])
-        return is_undivided and table in self._relations and self._relations[table].can_read_all_columns
+        return is_undivided and self.can_read_all_columns(table)
+
+    def can_read_all_columns(self, table: str) -> bool:
+        """Return whether the role has the SELECT privilege on a whole PostgreSQL table."""
+        return table in self._relations and self._relations[table].can_read_all_columns
 
     def is_small(self, table: str) -> bool:
         """Return whether PostgreSQL's statistics give a table and its parts at most ``_SMALL_TABLE_PAGES``."""
@@ -244,6 +248,16 @@ class SchemaCatalog:
         if self.is_postgres:
             return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quote_table(table)})]
         return [columns for columns, unique in self._list_indexes(table) if unique and columns and all(columns)]
+
+    def row_keys(self, table: str) -> list[tuple[str, ...]]:
+        """Return the unique keys that cannot contain NULL."""
+        required_columns = {*self.not_null_columns(table), *self.primary_key(table)}
+        return [key for key in self.unique_keys(table) if set(key) <= required_columns]
+
+    def has_keys_per_part(self, table: str) -> bool:
+        """Return whether a table has inheriting tables, or a foreign key refers to only one of its partitions."""
+        name, *parts = self.parts(table)
+        return any(key.to != name for key in self.to(table)) if self.is_partitioned(table) else bool(parts)
 
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether the database guarantees that the columns identify one row."""

@@ -16,7 +16,7 @@ from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
-from redrive.cleanup.selection.rows import LOCKED_KEYS, Asked, Rows, acquire_locks, key_text, row_key
+from redrive.cleanup.selection.rows import Asked, Rows, acquire_locks, key_text, row_key
 from redrive.errors import ConfigError
 
 
@@ -66,24 +66,24 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
         yield rows.removable_keys_query(scope, keys=[])
     if rows.policy.function is not None:
         return
-    yield from ((recheck, parameters) for recheck in rows.rechecks.values())
     copying = copy_statements(db, rows) if tables_for(rows.policy) else None
     if copying is not None:
         copying.refresh_columns(db)
         if graph.is_postgres:
             yield copying.table_locks, {}
-    yield from ((lock, parameters) for locks in rows.late_locks.values() for lock in locks)
-    actions = [
-        (deletion, parameters | {LOCKED_KEYS: []} if node in rows.late_locks else parameters)
-        for node, deletion in zip(graph.deletion_order, rows.child_deletions, strict=True)
-    ]
-    actions.append(rows.remove(scope, keys=[]))
-    for node, (action, values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
+    actions = [*((deletion, parameters) for deletion in rows.child_deletions), rows.remove(scope, keys=[])]
+    for node, (action, key_values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
+        late_locks = rows.late_locks[node]
+        yield from ((lock, key_values) for lock in late_locks.rows.values())
+        values: dict[str, Any] = key_values | {name: [] for name in late_locks.rows}
+        yield from ((lock, values) for lock in late_locks.owners)
         yield from ((rows.reference_updates[referrer], values) for referrer in node.set_null)
         if copying is not None and (copying.copies(node) or node is graph.root):
             yield from copying.executions(node, action, values)
         else:
             yield action, values
+        if node in rows.rechecks:
+            yield rows.rechecks[node], values
 
 
 def remove(
@@ -173,8 +173,9 @@ def _try_removal(
     db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None
 ) -> tuple[list[Key], int]:
     """Remove descendants and then ``keys``. If fewer keys are returned, the caller must roll back and try those."""
-    parameters, child_count = rows.key_parameters(scope, keys), 0
+    key_parameters, child_count = rows.key_parameters(scope, keys), 0
     for node, deletion in zip(rows.graph.deletion_order, rows.child_deletions, strict=True):
+        parameters = rows.lock_late_rows(db, node, key_parameters)
         child_count += _delete_rows(db, rows, node, deletion, parameters, archiver)
         if node in rows.rechecks and len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
             return free_keys, 0
@@ -184,6 +185,7 @@ def _try_removal(
 def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
     """Apply the policy's action to ``keys`` in the swept table, archiving if needed. Return the affected keys."""
     action, parameters = rows.remove(scope, keys=keys)
+    parameters = rows.lock_late_rows(db, rows.graph.root, parameters)
     if archiver is None:
         rows.clear_references(db, rows.graph.root, parameters)
         return _fetch_keys(db, (action, parameters))
@@ -193,9 +195,6 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
 def _delete_rows(
     db: Connection, rows: Rows, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
 ) -> int:
-    if node in rows.late_locks:
-        locked_keys, *_ = [db.scalars(lock, parameters).all() for lock in rows.late_locks[node]]
-        parameters = parameters | {LOCKED_KEYS: locked_keys}
     if archiver is not None and archiver.copies(node):
         return len(archiver.delete(node, deletion, parameters))
     rows.clear_references(db, node, parameters)

@@ -6,7 +6,7 @@ names begin with a digit so that SQLAlchemy never mistakes one for a column's ne
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final, Literal
@@ -269,9 +269,10 @@ class Conditions:
             tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
         )
 
-    def has_descendants(self, node: Node) -> Test:
-        """Test whether any row of ``node`` belongs to the swept row."""
-        return self._any_descendant(node, self._row_of(node), sa.true())
+    def has_descendants(self, node: Node, row_tests: Callable[[Node, FromClause], Iterator[Test]]) -> Test:
+        """Test whether any row of ``node`` that passes ``row_tests`` belongs to the swept row."""
+        row = self._row_of(node)
+        return self._any_descendant(node, row, and_(sa.true(), *row_tests(node, row)))
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is the current row of the swept table, or descends from it."""

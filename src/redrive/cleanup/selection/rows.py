@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, wraps
-from typing import Any, Final, NoReturn, Self
+from typing import Any, Final, NamedTuple, NoReturn, Self
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, or_
@@ -48,11 +48,18 @@ _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
 _CUTOFF: Final = sa.bindparam("1cutoff", type_=sa.BigInteger())
 _FALLBACK_CUTOFF: Final = sa.bindparam("1fallback", INVALID_CUTOFF, type_=sa.BigInteger())
 _SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
-LOCKED_KEYS: Final = "1locked"
-"""The parameter of a child's deletion that takes the result of its first statement in :attr:`Rows.late_locks`."""
 _FREE, _HELD = -2, -1
 Asked = tuple[Any, dict[str, Any]]
 """A statement and its parameters, ready for ``execute``."""
+
+
+class LateLocks(NamedTuple):
+    """The statements that lock what one node's deletion changes, as far as it can arrive after :attr:`Rows.locks`."""
+
+    rows: dict[str, Any]
+    """Lock the node's rows, then those that refer to them. Each returns keys for the parameter that it is listed by."""
+    owners: list[Any]
+    """Lock the owners of those keys only, so that further arrivals cannot prolong :func:`acquire_locks`."""
 
 
 def scope_shape(scope: Scope) -> tuple[bool, ...]:
@@ -145,17 +152,39 @@ class Rows:
         return [*levels, *lock_owners(graph, origins)]
 
     @cached_property
-    def late_locks(self) -> dict[Node, list[Any]]:
-        """Statements to run just before deleting from a node whose rows can arrive after :attr:`locks`, and cascade.
-
-        The first locks the node's rows and returns their keys. The others lock the rows that would be reset.
-        """
+    def late_locks(self) -> dict[Node, LateLocks]:
+        """For each node, the statements of :meth:`lock_late_rows`. There are none if all links have foreign keys."""
         locks = {}
-        for node in filter(self.graph.late_row_key, self.graph.deletion_order):
-            table, row_filter = self._rows_to_lock(node)
-            own_lock = _for_update(sa.select(self._late_key_text(node, table)).where(row_filter))
-            locks[node] = [own_lock, *(lock_query(*self._rows_to_lock(altered)) for altered in node.altered)]
+        for node in self.graph.nodes:
+            row_locks, origins = {}, []
+            for changed in dict.fromkeys([node, *node.altered, *node.set_null]):
+                if name := self._locked_key_parameters.get(changed):
+                    table, row_filter = self._rows_to_lock(changed)
+                    row_locks[name] = _for_update(sa.select(self._late_key_text(changed, table)).where(row_filter))
+                    origins.append(
+                        self._lock_origin(changed, table, and_(row_filter, *self.lock_tests(changed, table)))
+                    )
+            locks[node] = LateLocks(row_locks, lock_owners(self.graph, origins))
         return locks
+
+    def lock_late_rows(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[str, Any]:
+        """Take the locks that deleting a node's rows still needs, and return ``parameters`` with the locked keys."""
+        locks = self.late_locks[node]
+        parameters = parameters | {name: db.scalars(lock, parameters).all() for name, lock in locks.rows.items()}
+        for lock in locks.owners:
+            acquire_locks(db, lock, parameters)
+        return parameters
+
+    def lock_tests(self, node: Node, table: sa.FromClause) -> Iterator[Test]:
+        """Yield the test that skips rows newer than :meth:`lock_late_rows`, as if they had arrived after the batch."""
+        if name := self._locked_key_parameters.get(node):
+            # The subquery hides the array's size and IS TRUE prevents a join, so PostgreSQL always hashes the keys.
+            locked_keys = sa.select(sa.bindparam(name, type_=sa.ARRAY(TEXT))).scalar_subquery()
+            yield self._late_key_text(node, table).in_(sa.select(sa.func.unnest(locked_keys))).is_(sa.true())
+
+    @cached_property
+    def _locked_key_parameters(self) -> dict[Node, str]:
+        return {node: f"1locked{number}" for number, node in enumerate(self.graph.late_nodes)}
 
     def _rows_to_lock(self, node: Node) -> tuple[sa.TableClause, Test]:
         """Return a node's table, and the test for its rows that belong to ``keys``."""
@@ -167,7 +196,10 @@ class Rows:
         return table, and_(self.conditions.descends_from(node, table, self.matches_keys), matches)
 
     def _late_key_text(self, node: Node, table: sa.FromClause) -> ColumnElement[str]:
-        return sa.cast(sa.func.row(*(table.c[name] for name in self.graph.late_row_key(node))), TEXT).collate("C")
+        key: list[ColumnElement[Any]] = [table.c[name] for name in self.graph.late_row_key(node)]
+        if node.has_keys_per_part:
+            key.append(sa.column("tableoid"))
+        return sa.cast(sa.func.row(*key), TEXT).collate("C")
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
@@ -219,13 +251,9 @@ class Rows:
 
         A cascade also reaches rows that the DELETE cannot see. Only an earlier statement's lock rules those out.
         """
-        if node not in self.late_locks:
-            return
-        # The subquery hides the array's size and IS TRUE prevents a join, so that PostgreSQL always hashes the keys.
-        locked_keys = sa.select(sa.bindparam(LOCKED_KEYS, type_=sa.ARRAY(TEXT))).scalar_subquery()
-        yield self._late_key_text(node, table).in_(sa.select(sa.func.unnest(locked_keys))).is_(sa.true())
-        for child in node.children:
-            if (link := child.path[-1]).enforced:
+        yield from self.lock_tests(node, table)
+        for child in node.children if node in self.graph.late_nodes else ():
+            if (link := child.path[-1]).enforced or link.has_partial_key:
                 row = self.graph.table(child.table).alias()
                 is_child = [join_condition(link, row, table), evaluate_on_row(link.where, row)]
                 if child.is_in_parent_table:
@@ -238,12 +266,13 @@ class Rows:
 
         Such a deletion leaves the rows of a key that has become protected. The protection may end again before the
         next statement, so the query also looks for remaining rows, which a cascade would delete without a copy.
+        Rows that arrived too late to be locked keep only their own parents, so that they cannot stall the sweep.
         """
         queries = {}
         for node in set(self.graph.rechecked_nodes).intersection(self.graph.deletion_order):
             queries[node] = sa.select(*_labelled_values(self._key)).where(self._locked_rows_filter(node))
             if node.path[-1].enforced and not node.is_in_parent_table:
-                queries[node] = queries[node].where(~self.conditions.has_descendants(node))
+                queries[node] = queries[node].where(~self.conditions.has_descendants(node, self.lock_tests))
         return queries
 
     @cached_property
@@ -254,7 +283,8 @@ class Rows:
             table, link = self.graph.table(referrer.table), referrer.path[-1]
             matches = condition(self.graph.link_where(link, "AND"))
             filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter(referrer)), matches]
-            if referrer.can_gain_rows:  # a late row is not locked, so its flag can be set while the update runs
+            filters += self.lock_tests(referrer, table)
+            if referrer.can_gain_rows:  # without a unique key, an unlocked row can equal a locked one but for its flag
                 filters += self.conditions.not_held_conditions(referrer, table)
             updates[referrer] = sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null()))
         return updates

@@ -1,0 +1,163 @@
+"""Rows without a foreign key keep arriving during a batch, which may change only those that it has locked."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.archive_support import ARCHIVED, add_notes
+from tests.cleanup.guard_recorder import record_guarded_transactions
+from tests.cleanup.open_writers import commit_when_awaited
+from tests.support.swept_support import POLICY, Swept
+
+from redrive.cleanup.deletion.batch import process_batch
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
+
+Writer = psycopg.Connection[Any]
+NOTES = {**POLICY, "holds": False}
+FILES = {"table": "file", "column": "note"}
+FLAGGED = {**POLICY, "holds": {"column": "held"}}
+FLAGGED_COLUMNS = (
+    "id integer PRIMARY KEY, held boolean, tenant text DEFAULT 'acme', at timestamptz DEFAULT '2020-01-01'"
+)
+
+
+@pytest.fixture
+def writer(swept_postgres: Swept) -> Iterator[Writer]:
+    """Connect to a database with one expired note."""
+    swept_postgres.make()
+    add_notes(swept_postgres, 1)
+    with psycopg.connect(swept_postgres.url, autocommit=True) as connection:
+        yield connection
+
+
+@contextmanager
+def open_batch(swept: Swept, policies: dict[str, Any], interfere: Callable[[str], None]) -> Iterator[sa.Connection]:
+    """Yield an uncommitted batch that has called ``interfere`` before each statement after its first locks."""
+    has_locked = False
+
+    def before_statement(_db: Any, _cursor: Any, sql: str, *_: Any) -> None:
+        nonlocal has_locked
+        has_locked |= sql.startswith("SAVEPOINT")
+        if has_locked:
+            interfere(sql)
+
+    with swept.app(**policies) as app:
+        app.sweeps.run("notes")
+        target = app.cleanup_policies.target("notes")
+        rows = target.rows(app.sweeps.policy("notes"))
+        with target.dry_run_transaction(lock_ms=60_000) as db:
+            delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))
+            sa.event.listen(db, "before_cursor_execute", before_statement)
+            process_batch(db, rows, rows.policy, delivery, 1, 10, lambda: 7)
+            sa.event.remove(db, "before_cursor_execute", before_statement)
+            yield db
+
+
+def read(db: sa.Connection | Writer, query: str) -> set[int]:
+    return {value for (value,) in (db.exec_driver_sql(query) if isinstance(db, sa.Connection) else db.execute(query))}
+
+
+def create_owned_files(writer: Writer, action: str, key: str) -> dict[str, Any]:
+    """Create files that inherit the holds of accounts through folders, and return the policies."""
+    writer.execute(f"""
+        CREATE TABLE account ({FLAGGED_COLUMNS});
+        CREATE TABLE folder (id integer PRIMARY KEY REFERENCES account);
+        CREATE TABLE file (id integer {key}, note integer, folder integer REFERENCES folder);
+        INSERT INTO account SELECT generate_series(0, 99);
+        INSERT INTO folder SELECT id FROM account;
+        INSERT INTO file VALUES (0, 1, 0)""")
+    notes = {**(ARCHIVED if key else NOTES), "children": [{**FILES, "action": action}]}
+    return {"notes": notes, "accounts": {**FLAGGED, "table": "account"}}
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+@pytest.mark.parametrize("action", ["delete", "set_null"])
+def test_owners_of_changed_rows_cannot_gain_a_hold(
+    swept_postgres: Swept, writer: Writer, action: str, key: str
+) -> None:
+    ids = itertools.count(1)
+
+    def add_file(_sql: str) -> None:
+        writer.execute("INSERT INTO file VALUES (%(id)s, 1, %(id)s)", {"id": next(ids)})
+
+    with open_batch(swept_postgres, create_owned_files(writer, action, key), add_file) as db:
+        changed = read(writer, "SELECT id FROM file") - read(db, "SELECT id FROM file WHERE note = 1")
+        assert changed > {0}
+        assert changed.isdisjoint(read(writer, "SELECT id FROM account FOR NO KEY UPDATE SKIP LOCKED"))
+        assert not read(db, "SELECT id FROM note")
+
+
+@pytest.mark.parametrize("action", ["SET NULL", "CASCADE"])
+def test_owners_of_rows_beneath_late_rows_cannot_gain_a_hold(
+    swept_postgres: Swept, writer: Writer, action: str
+) -> None:
+    policies, ids = create_owned_files(writer, "delete", "PRIMARY KEY"), itertools.count(1)
+    writer.execute(
+        f"CREATE TABLE page (id int PRIMARY KEY REFERENCES folder, file int REFERENCES file ON DELETE {action})"
+    )
+
+    def add_page(_sql: str) -> None:
+        number = next(ids)
+        writer.execute(f"INSERT INTO file VALUES ({number}, 1); INSERT INTO page VALUES ({number}, {number})")
+
+    with open_batch(swept_postgres, policies, add_page) as db:
+        assert not read(db, "SELECT id FROM note")
+        assert (changed := read(writer, "SELECT id FROM page") - read(db, "SELECT id FROM page WHERE file = id"))
+        assert changed.isdisjoint(read(writer, "SELECT id FROM account FOR NO KEY UPDATE SKIP LOCKED"))
+
+
+def test_exactly_the_cleared_references_are_archived(swept_postgres: Swept, writer: Writer) -> None:
+    writer.execute("CREATE TABLE file (id serial PRIMARY KEY, note integer)")
+
+    def add_file(_sql: str) -> None:
+        writer.execute("INSERT INTO file (note) VALUES (1)")
+
+    with open_batch(
+        swept_postgres, {"notes": {**ARCHIVED, "children": [{**FILES, "action": "set_null"}]}}, add_file
+    ) as db:
+        assert (cleared := read(db, "SELECT id FROM file WHERE note IS NULL"))
+        assert cleared == read(db, "SELECT cells[1]::integer FROM redrive_archive_row WHERE source = 'file'::regclass")
+        assert not read(db, "SELECT id FROM note")
+
+
+@pytest.mark.parametrize(("action", "is_declared"), [("CASCADE", False), ("SET NULL", False), ("CASCADE", True)])
+def test_locked_row_does_not_stand_for_an_equal_one_in_another_partition(
+    swept_postgres: Swept, writer: Writer, action: str, is_declared: bool
+) -> None:
+    writer.execute(f"""
+        CREATE TABLE file (id integer, note integer, is_late boolean) PARTITION BY LIST (is_late);
+        CREATE TABLE early_file PARTITION OF file DEFAULT;
+        CREATE TABLE late_file PARTITION OF file (PRIMARY KEY (id)) FOR VALUES IN (true);
+        CREATE TABLE page ({FLAGGED_COLUMNS}, file integer REFERENCES late_file ON DELETE {action});
+        INSERT INTO file VALUES (11, 1, false)""")
+    files = {**FILES, "children": [{"table": "page", "column": "file"}] if is_declared else []}
+    policies = {"notes": {**NOTES, "children": [files]}, "pages": {**FLAGGED, "table": "page"}}
+
+    def add_held_page(sql: str) -> None:
+        open_change.close()
+        if 'DELETE FROM "public"."file"' in sql:
+            writer.execute("INSERT INTO file VALUES (11, 1, true)")
+            writer.execute("BEGIN; INSERT INTO page (id, held, file) VALUES (12, true, 11)")
+            open_change.enter_context(commit_when_awaited(writer))
+
+    with ExitStack() as open_change, open_batch(swept_postgres, policies, add_held_page) as db:
+        assert read(db, "SELECT file FROM page") == {11}
+
+
+@pytest.mark.parametrize(("action", "key"), [("delete", ""), ("set_null", "PRIMARY KEY")])
+def test_late_locks_are_compiled_before_holds_wait(
+    swept_postgres: Swept, writer: Writer, action: str, key: str
+) -> None:
+    with swept_postgres.app(**create_owned_files(writer, action, key)) as app:
+        app.sweeps.run("notes")
+        with record_guarded_transactions() as batches:
+            app.run(burst=True)
+    (batch,) = (batch for batch in batches if 'DELETE FROM "public"."note"' in "".join(batch.statements))
+    assert [sql for sql in batch.compiled if '"public".' in sql] == []
