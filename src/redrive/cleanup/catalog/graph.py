@@ -189,7 +189,7 @@ class Node:
     unique_key: tuple[str, ...] = ()
     """A readable key without NULLs, if there is one. Set only on PostgreSQL, if :attr:`can_gain_rows`."""
     has_keys_per_part: bool = False
-    """Whether a key may repeat in another partition or inheriting table. Set together with ``unique_key``."""
+    """Whether a key may repeat in another partition or inheriting table, and the role may read ``tableoid``."""
 
     @property
     def can_be_held(self) -> bool:

@@ -81,9 +81,6 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
         yield RequiredPrivilege(policy.table, "DELETE", "delete expired rows")
     if policy.function is None:
         yield from (RequiredPrivilege(node.table, "DELETE", "delete child rows") for node in graph.deletion_order)
-        for node in graph.late_nodes:
-            if node.has_keys_per_part:
-                yield RequiredPrivilege(node.table, "SELECT", "identify locked rows", ("tableoid",))
     for link in graph.nullified:
         if link.cleared:
             yield RequiredPrivilege(link.table, "SELECT", "clear references", link.columns)
