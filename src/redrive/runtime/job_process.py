@@ -203,7 +203,7 @@ class _ChildLeaseGuard(LeaseGuard):
 
     worker_name: str | None = None
 
-    def __init__(self, app: Application, lease: Lease, worker_name: str | None) -> None:
+    def __init__(self, app: Application, lease: Lease, worker_name: str | None = None) -> None:
         self.worker_name = worker_name
         self._app = app
         self._lease = lease
