@@ -24,8 +24,7 @@ from redrive.ledger.postgres.connect import (
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
 from redrive.process.greenlets import GreenletLimit
-from redrive.process.idle_timer import IdleTimer
-from redrive.process.threads import DaemonExecutor
+from redrive.process.threads import DaemonExecutor, IdleTimer
 
 if TYPE_CHECKING:
     import psycopg

@@ -18,7 +18,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from redrive.ledger.statements import load_statements
-from redrive.process.idle_timer import IdleTimer
+from redrive.process.threads import IdleTimer
 from redrive.process.unix import IS_UNIX
 
 REUSE_KEY: Final = "_REDRIVE_REUSE"
