@@ -21,6 +21,7 @@ import urllib3
 from tests.support.cli_rig import until
 from tests.support.hosts import HOSTS, PASSWORD, imitate
 from tests.support.pages import ROOT
+from tests.support.services.process import free_port
 from tests.support.walkthrough import first_missing_line
 
 from redrive.testing import SandboxReceiver
@@ -36,8 +37,7 @@ class Reader:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self.folder = folder
         self.stack = stack
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            self.port = listener.getsockname()[1]
+        self.port = free_port()
         self.environ = {
             name: value for name, value in os.environ.items() if not name.startswith(("REDRIVE_", "PYTHON"))
         }
