@@ -74,7 +74,8 @@ def ledger_verifies(folder: Path) -> bool:
 @pytest.mark.promise("cli-commands", "cli-up-tells")
 def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     enqueue(folder, "work", "1", "a")
-    result = call("up", "--until-idle", "--slots", "7", cwd=folder)
+    command = ("up", "--until-idle", "--ledger", "sqlite:///redrive.db")
+    result = call(*command, "--slots", "7", cwd=folder)
     assert (result.code, result.out) == (0, "")
     first, counted, last = result.err.splitlines()
     assert first == (
@@ -83,7 +84,7 @@ def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     )
     assert re.fullmatch(r"\d\d:\d\d:\d\dZ 1 attempt ended: 1 delivered", counted)
     assert last == "nothing is left to do"
-    assert call("up", "--until-idle", "-q", cwd=folder).err == ""
+    assert call(*command, "-q", cwd=folder).err == ""
 
 
 @pytest.mark.promise("worker-drain")
