@@ -7,6 +7,7 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from pathlib import Path
 
 from benchmarks import sizing
@@ -15,16 +16,26 @@ from benchmarks.results import Result, load
 PAGES = ("docs/reference/benchmarks.md", "docs/operate/sizing.md", "README.md")
 SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!-- end -->)", re.DOTALL)
 JOB_ROWS = ("jobs_dramatiq", "jobs_celery", "jobs_pgqueuer", "jobs_procrastinate")
+DJANGO_PEERS = ("celery", "procrastinate", "tasks_db")
 HEADLINES = (
-    JOB_ROWS,
-    ("jobs_prefetch", *JOB_ROWS),
-    ("drain_graphile", "drain_pgqueuer"),
-    ("sequence", "sequence_graphile"),
-    ("https_burst",),
+    ("saas", [f"longer_{name}" for name in JOB_ROWS]),
+    ("saas", JOB_ROWS),
+    ("saas", ["jobs_prefetch", *JOB_ROWS]),
+    ("saas", ["drain_graphile", "drain_pgqueuer"]),
+    ("saas", ["sequence", "sequence_graphile"]),
+    ("saas", ["https_burst"]),
+    ("tasks_backend", [f"default_{peer}" for peer in DJANGO_PEERS]),
+    ("tasks_backend", [f"persistent_{peer}" for peer in DJANGO_PEERS]),
 )
 """The rates that the README repeats. Each compares its first row with the fastest peer in any of its rows."""
-DISK_ROWS = ("job_bytes", "leftover", "webhook_bytes")
-"""The production traffic rows that appear only on the sizing page."""
+OMITTED_ROWS = {
+    "saas": ("job_bytes", "leftover", "webhook_bytes", "limit_pages"),  # covered by the sizing page and by `fleet`
+    "peers": ("dramatiq_2ms", "prefetch_2ms"),  # covered by `saas`
+    "sweeps": ("ownership", "cascades"),  # compared with an earlier release
+}
+"""The rows that ``make bench`` checks, but that their scenario's table does not show."""
+TIE = 1.1
+"""Two figures tie if the larger is less than this multiple of the smaller."""
 
 
 def table(rows: Iterable[Sequence[str]]) -> str:
@@ -39,11 +50,20 @@ def provenance(result: Result) -> str:
     return f"{runs} of {result.version}, on {result.machine}."
 
 
+def table_cells(result: Result) -> list[str]:
+    value, baseline, ratio = result.cells()
+    is_tie = result.ratio is not None and 1 / TIE < result.ratio < TIE
+    return [value, baseline, f"Tie ({ratio})" if is_tie else ratio]
+
+
 def result_table(results: Sequence[Result]) -> str:
     """Render results with their provenance. Rows that differ from the majority get a numbered note."""
     origins = Counter(map(provenance, results)).most_common()
     marks = {origin: f" ({number})" if number else "" for number, (origin, _) in enumerate(origins)}
-    rows = [[result.title + marks[provenance(result)], *result.cells()] for result in results]
+    rows = [[result.title + marks[provenance(result)], *table_cells(result)] for result in results]
+    for previous, row in reversed(list(pairwise(rows))):
+        if row[:2] == previous[:2]:  # the same figure, against another peer
+            row[:2] = "", ""
     header = ["Measurement", "redrive", "Compared with", "Ratio"]
     columns = len(header) if any(result.baseline is not None for result in results) else 2
     notes = textwrap.fill("".join(f"{mark} {origin}" for origin, mark in marks.items()).strip(), 120)
@@ -56,13 +76,17 @@ def headline(rates: Sequence[Result]) -> Result:
     return dataclasses.replace(rates[0], baseline=fastest.baseline, baseline_title=fastest.baseline_title)
 
 
-def production_sections(results: dict[str, Result]) -> dict[str, str]:
-    """Return the sections for which the production traffic scenario has results."""
-    sections = {"saas": result_table([result for name, result in results.items() if name not in DISK_ROWS])}
-    if all(results.keys() >= set(names) for names in HEADLINES):
-        sections["headlines"] = result_table([headline([results[name] for name in names]) for names in HEADLINES])
-    if results.keys() >= set(sizing.SOURCE_ROWS):
-        sources = [results[name] for name in sizing.SOURCE_ROWS]
+def render_sections(scenarios: dict[str, dict[str, Result]]) -> dict[str, str]:
+    """Return the sections that have results, by name."""
+    sections = {
+        scenario: result_table([results[name] for name in results if name not in OMITTED_ROWS.get(scenario, ())])
+        for scenario, results in scenarios.items()
+    }
+    if all(scenarios.get(scenario, {}).keys() >= set(names) for scenario, names in HEADLINES):
+        rates = [headline([scenarios[scenario][name] for name in names]) for scenario, names in HEADLINES]
+        sections["headlines"] = result_table(rates)
+    if scenarios.get("saas", {}).keys() >= set(sizing.SOURCE_ROWS):
+        sources = [scenarios["saas"][name] for name in sizing.SOURCE_ROWS]
         costs = {workload: figures for result in sources for workload, figures in result.figures.items()}
         origins = "\n".join(dict.fromkeys(map(provenance, sources)))
         sections["costs"] = "\n\n".join([table(sizing.cost_rows(costs)), table(sizing.disk_rows(costs)), origins])
@@ -76,9 +100,7 @@ def write_report(results_folder: Path, root: Path) -> None:
     for name, results in scenarios.items():
         if any(result.scale != 1 for result in results.values()):
             raise SystemExit(f"{results_folder / name}.json has scaled results. Run {name} again without --scale.")
-    sections = {name: result_table(list(results.values())) for name, results in scenarios.items()}
-    if "saas" in scenarios:
-        sections |= production_sections(scenarios["saas"])
+    sections = render_sections(scenarios)
 
     def replace(match: re.Match[str]) -> str:
         name = match["name"]

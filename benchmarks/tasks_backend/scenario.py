@@ -15,7 +15,7 @@ ORM_JOBS = {"persistent": 1_000, "default": 240}
 def _orm_row(connections: str, peer: str, **limits: float) -> Row:
     return Row(
         f"{connections}_{peer}",
-        f"Tasks with two queries, {connections} connections",
+        f"Django tasks with two queries, {connections} connections",
         f"{connections}_redrive",
         baseline=f"{connections}_{peer}",
         baseline_title=PEERS[peer],

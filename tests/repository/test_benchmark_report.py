@@ -63,6 +63,12 @@ def test_partial_rerun_updates_only_its_rows_and_the_report_names_both_versions(
     assert not any(text in page for text in ("stale", "55", "777"))
 
 
+@pytest.mark.parametrize(("rate", "is_tie"), [(90, False), (92, True), (109, True), (110, False)])
+def test_difference_under_ten_percent_is_published_as_a_tie(tmp_path: Path, rate: int, is_tie: bool) -> None:
+    measure(tmp_path, [DRAIN], [("ours", rate), ("peer", 100)] * 3)
+    assert ("Tie" in publish(tmp_path)) is is_tie
+
+
 def test_manual_shows_the_saved_results(tmp_path: Path) -> None:
     for page in PAGES:
         (tmp_path / page).parent.mkdir(parents=True, exist_ok=True)
