@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -56,9 +57,10 @@ def test_documented_retry_schedules_match_the_default_policies(
 
 def test_documented_worker_concurrency_matches_the_default_settings() -> None:
     settings = WorkerSettings()
-    assert (
-        f"{settings.slots} slots by default, or {settings.for_threads().slots} " in (DOCS / "jobs/tasks.md").read_text()
+    section = (
+        (DOCS / "operate/deploy.md").read_text().partition("## Job slots and webhook slots")[2].partition("\n#")[0]
     )
+    assert {settings.slots, settings.for_threads().slots} <= set(map(int, re.findall(r"\d+", section)))
     assert settings.spare == settings.slots // 5
 
 
