@@ -204,7 +204,7 @@ class Sweeps:
 
         Args:
             database: Uninstall only from this database, a URL or ``env:NAME``. By default, from every policy's.
-            force: Uninstall even if redrive is still in use.
+            force: Uninstall even if redrive is still in use. This deletes archived rows, even those under legal hold.
             reason: Recorded in the audit log.
             actor: Recorded in the audit log.
         """

@@ -151,7 +151,8 @@ def uninstall(
         bool,
         typer.Option(
             "--force",
-            help="Uninstall despite unfinished sweeps, archived rows, pending jobs or other applications' policies",
+            help="Uninstall despite unfinished sweeps, archived rows, pending jobs or other applications' policies."
+            " Deletes archived rows even if they are under legal hold",
         ),
     ] = False,
     reason: Annotated[
