@@ -167,7 +167,7 @@ class Settings:
         100,
         types.COUNT,
         "Maximum concurrent attempts per worker process.",
-        default_text="100, or 16 with synchronous handlers",
+        default_text="100, or 16 with synchronous handlers; fewer with a small connection pool",
         worker="slots",
     )
     lease: float = setting(

@@ -91,7 +91,7 @@ class Permanent(Signal):
         category: ``rejected`` (the default), ``payload_invalid``, ``policy``, ``gone``, ``handler_error``,
             ``http_4xx``, ``http_5xx`` or ``http_429``. Any other value is treated as the reason, as in ``Permanent("no
             such address")``.
-        *reason: An explanation, which is logged. It is stored only if the handler sets ``store_error_message``.
+        *reason: An explanation, which is logged. It is stored only with ``store_error_message``.
     """
 
     def __init__(self, category: Category | object = Category.REJECTED, *reason: object) -> None:

@@ -48,7 +48,7 @@ class HeldLease(Protocol):
 
 
 class Heartbeat:
-    """A thread that extends the leases in ``held()`` every ``min(lease_s / 3, MOST_S)`` seconds.
+    """A thread that extends the leases in ``held()`` every ``min(lease_s / 3, MAX_HEARTBEAT_INTERVAL_S)`` seconds.
 
     Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while ``lives()``
     is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
