@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import sys
-import tomllib
 from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.pages import examples
 
 from redrive import Policy, Redrive
 from redrive.bridge.adapters import open_broker
@@ -132,13 +130,3 @@ def test_bare_numbers_in_a_queue_retry_policy_are_seconds() -> None:
 def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> None:
     assert runs_user_code("queue.orders", "")
     assert not runs_user_code("queue.orders", "orders")
-
-
-def test_queue_examples_in_the_manual_are_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    for text in examples("brokers/queues", "toml") + examples("brokers/dead-letters", "toml"):
-        assert parse_queues(tomllib.loads(text)["queues"])
-    names: dict[str, Any] = {}
-    exec(examples("brokers/queues")[0], names)
-    with names["app"] as app:
-        assert [view.handler for view in app.operations.search().items] == ["queue.orders"]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok, receiver, spawn, until
 from tests.support.pages import examples
-from tests.support.walkthrough import ID, Walkthrough, walkthrough
+from tests.support.walkthrough import Walkthrough, walkthrough
 
 from redrive import Event, Redrive
 
@@ -22,12 +22,6 @@ allow_http = true
 
 
 class Operator(Walkthrough):
-    """A reader who replaces ``dlv_...`` and ``rdr_...`` with the last such ID that a command printed."""
-
-    def enter(self, command: str) -> str:
-        latest_ids = {printed_id[:3]: printed_id for printed_id in re.findall(ID, self.output)}
-        return super().enter(re.sub(r"\b(dlv|rdr)_\.\.\.", lambda match: latest_ids[match[1]], command))
-
     def _sh(self, code: str) -> None:
         """Leave the webhook examples to the tests that have a receiver."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.pages import ROOT
+from tests.support.services.brokers import RedisServer
 from tests.support.walkthrough import Walkthrough, first_missing_line, walkthrough
 
 from redrive import Redrive
@@ -20,6 +22,16 @@ pytestmark = pytest.mark.slow
 def reader(tmp_path: Path) -> Iterator[Walkthrough]:
     with walkthrough(tmp_path) as reader:
         yield reader
+
+
+@pytest.fixture
+def broker(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Point ``BROKER_URL`` at an empty Redis, because the guides' queue names are fixed."""
+    for name in [name for name in os.environ if name.startswith("CELERY_")]:  # these override Celery's broker
+        monkeypatch.delenv(name)
+    with RedisServer() as server:
+        monkeypatch.setenv("BROKER_URL", server.url)
+        yield
 
 
 @pytest.mark.parametrize("page", ["jobs/tasks", "operate/limits", "operate/python", "sweeps/holds", "sweeps/running"])
@@ -48,6 +60,22 @@ def test_webhook_guide_rotates_the_secret_and_changes_the_timeout(reader: Walkth
     with Redrive("sqlite:///shop.db") as app:
         settings = app.destinations.get("accounting", tenant="acme").settings
     assert (settings.timeouts.total, len(settings.secrets)) == (60, 2)
+
+
+@pytest.mark.usefixtures("broker")
+def test_queue_guide_ships_the_duplicated_order_once(reader: Walkthrough) -> None:
+    reader.follow("brokers/queues")
+    assert reader.output.count("shipping 1001") == 1
+
+
+@pytest.mark.usefixtures("broker")
+def test_dead_letter_guide_recovers_and_corrects_the_bullmq_jobs(reader: Walkthrough) -> None:
+    reader.follow("brokers/dead-letters", until="Capture Celery tasks")
+
+
+@pytest.mark.usefixtures("broker")
+def test_dead_letter_guide_captures_and_recovers_the_celery_task(reader: Walkthrough) -> None:
+    reader.follow("brokers/dead-letters", start="Capture Celery tasks")
 
 
 def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_file(reader: Walkthrough) -> None:

@@ -11,6 +11,9 @@
 
 IDs, times, durations and column widths may differ, and `...` stands for any text within a line. When a message is
 reworded, the failure prints the real output: copy the lines that the guide needs from there.
+
+A command that ends in `&` runs in the background until the test ends, and one with the comment `# after a moment` is
+repeated until its output matches. The arguments `dlv_...` and `rdr_...` stand for the last such ID printed.
 """
 
 from __future__ import annotations
@@ -21,15 +24,19 @@ import os
 import re
 import shlex
 import sqlite3
+import subprocess
 import sys
+import time
 from collections.abc import Iterator
-from contextlib import chdir, closing, contextmanager
+from contextlib import ExitStack, chdir, closing, contextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 from tests.support.cli_rig import app as cli
+from tests.support.cli_rig import environment
 from tests.support.pages import ROOT
+from tests.support.services import python
 from typer.testing import CliRunner
 
 from redrive import Redrive
@@ -41,6 +48,12 @@ ID = r"\b[a-z]{3}_[0-9a-z]{26}\b"
 TIME = r"(?:\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(?::[\d.]+)?Z"
 DURATION = r"(?:\b[\d.]+ (?:ms|s|min|h)\b ?)+"
 VARIABLE = re.compile(f"{ID}|{TIME}|{DURATION}")
+PROGRAMS = {
+    "python": [sys.executable],
+    **{name: [sys.executable, "-m", name] for name in ("celery", "redrive")},
+    **{name: [name] for name in ("ls", "mkdir", "redis-cli")},
+}
+TIMEOUT_S = 90
 
 
 def normalize(line: str) -> str:
@@ -63,12 +76,14 @@ class Walkthrough:
     def __init__(self) -> None:
         self.session: dict[str, Any] = {"__name__": "__main__"}
         self.apps: set[Redrive] = set()
+        self.background = ExitStack()
         self.output = ""
         """Everything that the redrive commands have printed."""
 
-    def follow(self, page: str, *, until: str | None = None) -> None:
-        """Run the page's blocks in order, up to the heading ``until``."""
+    def follow(self, page: str, *, start: str | None = None, until: str | None = None) -> None:
+        """Run the page's blocks in order, from the heading ``start`` up to the heading ``until``."""
         text = (ROOT / "docs" / f"{page}.md").read_text("utf-8")
+        text = text[text.index(f"# {start}\n") :] if start else text
         for language, code in BLOCK.findall(text[: text.index(f"# {until}\n")] if until else text):
             getattr(self, f"_{language}")(code)
 
@@ -78,12 +93,19 @@ class Walkthrough:
 
     def enter(self, command: str) -> str:
         """Run a shell command and return its output. It must succeed, unless a comment says ``# exits with N``."""
-        program, *arguments = shlex.split(command.replace("\\\n", ""), comments=True)
+        program, *arguments = map(self._expand, shlex.split(command.replace("\\\n", ""), comments=True))
         if program == "sqlite3":
             database, statement = arguments
             assert database == "shop.db"
             return "".join("|".join(map(str, row)) + "\n" for row in self.query(statement))
-        assert program == "redrive", command
+        if arguments[-1:] == ["&"]:
+            process = python.Popen([*PROGRAMS[program], *arguments[:-1]], env=environment())
+            self.background.enter_context(process)
+            self.background.callback(process.kill)
+            return ""
+        if program != "redrive":
+            options = {"env": environment(), "stdout": subprocess.PIPE, "text": True, "timeout": TIMEOUT_S}
+            return str(python.run([*PROGRAMS[program], *arguments], check=True, **options).stdout)
         assert not ENDLESS_WORKER.match(command), f"add --burst or --until-idle: {command}"
         self.forget_modules()
         result = CliRunner().invoke(cli, arguments, env={"COLUMNS": "200"}, catch_exceptions=False)
@@ -98,6 +120,11 @@ class Walkthrough:
             if module := sys.modules.pop(path.stem, None):
                 self.apps |= {value for value in vars(module).values() if isinstance(value, Redrive)}
         importlib.invalidate_caches()
+
+    def _expand(self, word: str) -> str:
+        if word in ("dlv_...", "rdr_..."):
+            return str(re.findall(word[:4] + r"\w{26}", self.output)[-1])
+        return os.environ[word[1:]] if word.startswith("$") else word
 
     def _python(self, code: str) -> None:
         name = re.match(r"# (\w+\.py)", code)
@@ -130,7 +157,9 @@ class Walkthrough:
     def _console(self, code: str) -> None:
         assert code.startswith("$ "), code
         for command, shown in COMMAND.findall(code):
-            printed = self.enter(command)
+            deadline = time.monotonic() + (TIMEOUT_S if command.endswith("# after a moment") else 0)
+            while first_missing_line(shown, printed := self.enter(command)) and time.monotonic() < deadline:
+                time.sleep(0.5)
             missing = first_missing_line(shown, printed)
             assert missing is None, f"The guide shows:\n{missing}\n\nThe real output is:\n$ {command}\n{printed}"
 
@@ -145,6 +174,7 @@ def walkthrough(folder: Path) -> Iterator[Walkthrough]:
         patch.dict(os.environ, environ, clear=True),
         patch.object(sys, "path", [str(folder), *sys.path]),
         patch.object(sys, "dont_write_bytecode", True),
+        reader.background,
     ):
         try:
             yield reader
