@@ -30,6 +30,7 @@ from tempfile import TemporaryDirectory
 
 from packaging.version import Version
 from tests.compatibility import transcript
+from tests.support.history import git_bytes
 from tests.support.services.postgres import PostgresServer
 
 ROOT = Path(__file__).parents[2]
@@ -70,7 +71,7 @@ def newest_version() -> str:
 
 def extract(commit: str, folder: Path) -> None:
     """Write the files of a commit to a folder."""
-    tree = subprocess.check_output(["git", "archive", "--format=zip", "-0", commit], cwd=ROOT)
+    tree = git_bytes("archive", "--format=zip", "-0", commit)
     with zipfile.ZipFile(BytesIO(tree)) as archive:
         archive.extractall(folder)
 

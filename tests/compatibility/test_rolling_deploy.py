@@ -21,7 +21,6 @@ import redrive
 from redrive import Policy, Redrive, __version__
 from redrive.errors import LedgerVersion
 
-ROOT = Path(__file__).parents[2]
 APP = """
 import json, os, pathlib, time
 from redrive import Policy, Redrive, __version__
@@ -65,19 +64,7 @@ def enqueue(app: Redrive, handler: str, payload: object) -> tuple[str, bool]:
 
 def build(directory: Path, release: dict[str, str]) -> Path:
     """A release's wheel, from its commit."""
-    commit = release["commit"]
-    commit_check = subprocess.run(
-        ["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True, text=True
-    )
-    if commit_check.returncode != 0:
-        shallow = subprocess.run(
-            ["git", "rev-parse", "--is-shallow-repository"], cwd=ROOT, capture_output=True, text=True
-        )
-        reason = "this clone is shallow: fetch its history (git fetch --unshallow; in CI: fetch-depth: 0)"
-        if shallow.stdout.strip() != "true":
-            reason = f"git says: {commit_check.stderr.strip()}"
-        pytest.fail(f"the commit of release {release['version']} ({commit}) is not in this repository; {reason}")
-    extract(commit, directory / "source")
+    extract(release["commit"], directory / "source")
     isolation_flags = ["--no-isolation"] if find_spec("hatchling") else []
     process = subprocess.run(
         [

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
 from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
 import pytest
-from tests.compatibility.record import ROOT, commits, newest_version
+from tests.compatibility.record import commits, newest_version
+from tests.support.history import git
 
 from redrive.api.openapi import openapi
 
@@ -22,7 +22,7 @@ Node = dict[str, Any]
 
 @cache
 def released(release: str) -> str:
-    return subprocess.check_output(["git", "show", f"{RELEASES[release]}:docs/openapi.json"], cwd=ROOT, text=True)
+    return git("show", f"{RELEASES[release]}:docs/openapi.json")
 
 
 def nodes(document: Node) -> Iterator[tuple[str, Node]]:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import ast
-import subprocess
 from pathlib import Path
 
 import pytest
 from packaging.version import Version
 from tests.compatibility import differences, record, scenarios, surface
 from tests.compatibility.expectations import SOURCE
+from tests.support.history import git
 
 from redrive.cli.main import app
 
@@ -132,10 +132,6 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
     record.surface(tmp_path / "source", tmp_path, public_only=public_only)
     allowed = set() if public_only else {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES, "redrive tune --target"}
     assert changes_since(tmp_path).keys() <= allowed | allowed_changes(version)
-
-
-def git(*arguments: str) -> str:
-    return subprocess.check_output(["git", *arguments], cwd=record.ROOT, encoding="utf-8")
 
 
 def modules_of(commit: str) -> set[str]:

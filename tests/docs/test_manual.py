@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import ast
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterator
 
 import pytest
+from tests.support.history import git
 from tests.support.pages import ROOT
 
 DOCS = ROOT / "docs"
 LINK = r"docs/[a-z0-9/-]+\.md(#[a-z0-9-]+)?"
 SHIPPED = ("src", "examples/monitoring")
-
-
-def git(*arguments: str) -> str:
-    return subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout
 
 
 def links_in(text: str) -> set[str]:

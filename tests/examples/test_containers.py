@@ -97,7 +97,7 @@ def test_secrets_are_generated_once_and_stay_out_of_git_and_images(tmp_path: Pat
     assert generate_secrets(tmp_path) == generate_secrets(tmp_path)
     assert (tmp_path / ".env").stat().st_mode & 0o077 == 0
     assert ignored("", [".env", "jobs.secret"]) == {".env", "jobs.secret"}
-    subprocess.run(["git", "check-ignore", "--quiet", ".env"], cwd=ROOT, check=True)
+    assert ".env" in (ROOT / ".gitignore").read_text().splitlines()
 
 
 @pytest.fixture

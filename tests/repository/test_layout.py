@@ -56,6 +56,12 @@ def test_no_file_imports_a_test_file() -> None:
     assert not imports, "move the shared code to tests/support/, or to a helper module beside the tests"
 
 
+@pytest.mark.slow
+def test_no_test_runs_git_without_declaring_the_requirement() -> None:
+    callers = [file for file in TESTS.rglob("*.py") if re.search(r'\[\s*"git",', file.read_text(encoding="utf-8"))]
+    assert not callers, "use tests/support/history.py, so that the tests also pass in a source archive"
+
+
 @pytest.mark.parametrize(
     "source",
     [

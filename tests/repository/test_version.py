@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import subprocess
 import tomllib
 from pathlib import Path
 
 import pytest
 from packaging.version import Version
+from tests.support.history import git
 
 from redrive import __version__
 from redrive.ledger.migrate import is_older
@@ -19,7 +19,7 @@ RELEASES, BASELINES = BUILDS["release"], BUILDS["baseline"]
 
 
 def version_at(commit: str) -> str:
-    text = subprocess.check_output(["git", "show", f"{commit}:pyproject.toml"], cwd=ROOT, text=True)
+    text = git("show", f"{commit}:pyproject.toml")
     return str(tomllib.loads(text)["project"]["version"])
 
 
@@ -29,7 +29,7 @@ def test_the_package_and_its_metadata_have_the_same_version() -> None:
 
 def test_the_version_is_newer_than_every_recorded_release() -> None:
     for release in RELEASES:
-        assert Version(release["version"]) < Version(__version__), "set the next development version, X.Y.0.dev0"
+        assert Version(release["version"]) < Version(__version__), "set the next development version, X.Y.Z.dev0"
         assert is_older(release["version"], __version__)
         assert not is_older(__version__, release["version"]), "released workers cannot parse this version"
 
@@ -72,8 +72,7 @@ def test_builds_listed_with_a_release_differ_from_it_only_in_their_version() -> 
     builds = [(release, commit) for release in RELEASES for commit in release.get("same_source", ())]
     assert builds
     for release, commit in builds:
-        command = ["git", "diff", "--unified=0", release["commit"], commit, "--", "src", "pyproject.toml"]
-        lines = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+        lines = git("diff", "--unified=0", release["commit"], commit, "--", "src", "pyproject.toml").splitlines()
         changed = {line[1:] for line in lines if line.startswith(("+", "-")) and not line.startswith(("+++", "---"))}
         versions = (release["version"], version_at(commit))
         assert changed == {f'{name} = "{version}"' for name in ("version", "__version__") for version in versions}

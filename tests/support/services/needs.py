@@ -1,4 +1,4 @@
-"""Everything that tests and benchmarks need besides Python, git and make, and how to get it.
+"""Everything that tests and benchmarks need besides Python and make, and how to get it.
 
 Code that uses a program or a system feature calls `required`, which raises `Missing` if it is absent. The plugin in
 ``not_run.py`` reports such a test as not run, so tests need no marks. Three environment variables change this:
@@ -20,9 +20,11 @@ import shutil
 import socket
 import subprocess
 import sys
+import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -152,6 +154,17 @@ def _atheris() -> Path | None:
     return Path(spec.origin) if spec and spec.origin else None
 
 
+@cache
+def _git_with_history() -> Path | None:
+    """Return git's program, if this tree is a clone that reaches back to the first release."""
+    git = _find_program("git")
+    if git is None or not (ROOT / ".git").exists():
+        return None
+    commit = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"][0]["commit"]
+    process = subprocess.run([git, "cat-file", "-e", commit], cwd=ROOT, check=False)
+    return git if process.returncode == 0 else None
+
+
 def _linux() -> Path | None:
     return Path("/proc") if sys.platform == "linux" else None
 
@@ -184,6 +197,8 @@ NEEDS = [
 """The requirements that `install` can provide."""
 
 MANUAL_NEEDS = [
+    Need("git", lambda: _find_program("git"), (), "git on PATH"),
+    Need("git history", _git_with_history, (), "git and a full clone (in a shallow clone: git fetch --unshallow)"),
     Need("Python 3.12", _python_3_12, (), "Python 3.12 or later, on PATH or in pyenv"),
     Need("atheris", _atheris, (), "Linux on x86-64 with Python 3.11 to 3.13, where `make setup` installs atheris"),
     Need("Linux", _linux, (), "Linux, for example in a container"),
