@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo portal sweep test test-quick test-full coverage check docs lock bench bench-saas bench-report pictures clean
+.PHONY: help setup demo portal sweep test test-quick test-full coverage check docs schema lock bench bench-saas bench-report pictures clean
 PY := .venv/bin/python
 # Only the command line sets these, not the environment.
 AREA :=
@@ -39,10 +39,14 @@ coverage: ## Measure the coverage of CI's tests, and write the report to build/c
 check: ## Check lint, formatting, types, imports, promises and documentation
 	@tools/check
 
-docs: ## Regenerate the references and build the manual into build/docs/site
+docs: ## Regenerate the references and openapi.json, and build the manual into build/docs/site
 	@tools/setup
 	@$(PY) tools/reference.py
 	@$(PY) tools/build_docs.py
+
+schema: ## Regenerate docs/schema from the migrations (needs PostgreSQL)
+	@tools/setup
+	@$(PY) -m tests.docs.ledger_schema
 
 lock: ## Upgrade the pinned dependencies in tools/constraints.txt
 	@tools/setup --lock

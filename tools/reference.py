@@ -1,4 +1,4 @@
-"""Generate the configuration, CLI, Python API and error references from the code.
+"""Generate the configuration, CLI, Python API and error references, and docs/openapi.json, from the code.
 
 Replaces the text between ``<!-- generated: NAME -->`` and ``<!-- end -->`` in each page with the result of the function
 NAME. Fails if an entry has no description.
@@ -25,6 +25,7 @@ import typer
 from manual_lists import manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
+from redrive.api.openapi import format_document
 from redrive.bridge import settings as queue_settings
 from redrive.cleanup.policies import options as cleanup_options
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
@@ -44,6 +45,7 @@ from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat
 
 ROOT = Path(__file__).resolve().parent.parent
+OPENAPI = ROOT / "docs/openapi.json"
 PACKAGES = (
     "redrive",
     "redrive.receiver",
@@ -256,6 +258,14 @@ def values(path: str) -> Iterator[str]:
         ("Value", "Description"),
         [(f"`{enum_member.value[1:-1]}`", description(enum_member) or MISSING) for enum_member in members],
     )
+
+
+def numbers(path: str) -> Iterator[str]:
+    """List the members of an integer enum."""
+    cls = source()[path]
+    members = [member for name, member in cls.members.items() if name.isupper()]
+    rows = [(member.value, f"`{member.name}`: {description(member)}".removesuffix(": ")) for member in members]
+    yield table(("Number", f"`{cls.name}`"), rows)
 
 
 # CLI.
@@ -576,10 +586,10 @@ def main() -> int:
     check = parser.parse_args().check
     problems = []
     pages = [path for path in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(path.read_text(encoding="utf-8"))]
-    for path in pages:
+    for path in [*pages, OPENAPI]:
         name = path.relative_to(ROOT)
         old = path.read_text(encoding="utf-8")
-        new = render(old)
+        new = format_document() if path == OPENAPI else render(old)
         heading = ""
         for line in new.splitlines():
             heading = line.lstrip("# ") if line.startswith("#") else heading

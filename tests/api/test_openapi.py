@@ -19,7 +19,7 @@ FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
 
 @pytest.mark.promise("api-described")
 def test_committed_openapi_file_is_up_to_date() -> None:
-    assert FILE.read_text("utf-8") == format_document(), "run: python -m redrive.api > docs/openapi.json"
+    assert FILE.read_text("utf-8") == format_document(), "run `make docs`"
 
 
 @pytest.mark.promise("api-described")
