@@ -41,16 +41,26 @@ jobs:
           }
           check pyproject.toml "$(python -c 'import tomllib; print(tomllib.load(open("pyproject.toml", "rb"))["project"]["version"])')"
           check packages/node/package.json "$(node -p 'require("./packages/node/package.json").version')"
-      - name: Check that the tag is on main
+      - name: Check that the tag is on main or its release branch, and is the newest release
+        id: branch
         run: |
-          if ! git merge-base --is-ancestor HEAD origin/main; then
-            echo "::error::the tagged commit is not on main; push main first"
+          version=${GITHUB_REF_NAME#v}
+          branch=release/${version%.*}
+          if [ -z "$(git branch --remotes --contains HEAD --list origin/main "origin/$branch")" ]; then
+            echo "::error::the tagged commit is on neither main nor $branch; push its branch first"
+            exit 1
+          fi
+          releases=$(git show origin/main:releases.toml | sed -n 's/^version = "\([0-9.]*\)"$/\1/p')
+          newest=$(printf '%s\n' "$releases" "$version" | sort -V | tail -n 1)
+          if [ "$newest" != "$version" ]; then
+            echo "::error::$version would replace $newest as the latest image, npm package and manual; patch $newest instead"
             exit 1
           fi
       - run: make setup
       - run: .venv/bin/python tools/check_wheel.py
-      - run: .venv/bin/python -m build
       - run: .venv/bin/python tools/build_docs.py
+      - run: .venv/bin/python tools/package_description.py "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_REF_NAME"
+      - run: .venv/bin/python -m build
       - run: npm ci && npm pack
         working-directory: packages/node
       - uses: actions/upload-artifact@v4
