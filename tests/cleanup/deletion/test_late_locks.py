@@ -1,4 +1,4 @@
-"""Rows without a foreign key keep arriving during a batch, which may change only those that it has locked."""
+"""Rows without a foreign key arrive during a batch, which may change only those that it has locked."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from typing import Any
 import psycopg
 import pytest
 import sqlalchemy as sa
-from tests.cleanup.archive_support import ARCHIVED, add_notes
+from tests.cleanup.archive_support import ARCHIVED, add_notes, role_url
 from tests.cleanup.guard_recorder import record_guarded_transactions
 from tests.cleanup.open_writers import commit_when_awaited
 from tests.support.swept_support import POLICY, Swept
 
+from redrive import Redrive
 from redrive.cleanup.deletion.batch import process_batch
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
@@ -38,17 +39,21 @@ def writer(swept_postgres: Swept) -> Iterator[Writer]:
 
 
 @contextmanager
-def open_batch(swept: Swept, policies: dict[str, Any], interfere: Callable[[str], None]) -> Iterator[sa.Connection]:
-    """Yield an uncommitted batch that has called ``interfere`` before each statement after its first locks."""
-    has_locked = False
+def open_batch(
+    swept: Swept, policies: dict[str, Any], interfere: Callable[[str], None], url: str | None = None
+) -> Iterator[sa.Connection]:
+    """Yield an uncommitted batch that has called ``interfere`` from its first locks until it had to start again."""
+    is_first_try, has_locked = True, False
 
     def before_statement(_db: Any, _cursor: Any, sql: str, *_: Any) -> None:
-        nonlocal has_locked
+        nonlocal is_first_try, has_locked
         has_locked |= sql.startswith("SAVEPOINT")
-        if has_locked:
+        if has_locked and is_first_try:
             interfere(sql)
+        is_first_try &= not sql.startswith("ROLLBACK TO")
 
-    with swept.app(**policies) as app:
+    cleanup = {name: {**policy, "database": url} for name, policy in policies.items()}
+    with Redrive(swept.ledger, cleanup=cleanup) if url else swept.app(**policies) as app:
         app.sweeps.run("notes")
         target = app.cleanup_policies.target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
@@ -136,9 +141,12 @@ def test_locked_row_does_not_stand_for_an_equal_one_in_another_partition(
         CREATE TABLE early_file PARTITION OF file DEFAULT;
         CREATE TABLE late_file PARTITION OF file (PRIMARY KEY (id)) FOR VALUES IN (true);
         CREATE TABLE page ({FLAGGED_COLUMNS}, file integer REFERENCES late_file ON DELETE {action});
+        CREATE INDEX ON file (id);
+        CREATE INDEX ON file (note);
+        CREATE INDEX ON page (file);
         INSERT INTO file VALUES (11, 1, false)""")
     files = {**FILES, "children": [{"table": "page", "column": "file"}] if is_declared else []}
-    policies = {"notes": {**NOTES, "children": [files]}, "pages": {**FLAGGED, "table": "page"}}
+    policies: dict[str, Any] = {"notes": {**NOTES, "children": [files]}, "pages": {**FLAGGED, "table": "page"}}
 
     def add_held_page(sql: str) -> None:
         open_change.close()
@@ -147,8 +155,116 @@ def test_locked_row_does_not_stand_for_an_equal_one_in_another_partition(
             writer.execute("BEGIN; INSERT INTO page (id, held, file) VALUES (12, true, 11)")
             open_change.enter_context(commit_when_awaited(writer))
 
-    with ExitStack() as open_change, open_batch(swept_postgres, policies, add_held_page) as db:
+    grants = (
+        "ALL ON ALL TABLES IN SCHEMA redrive_cleanup",
+        "ALL ON note, page, late_file",
+        "SELECT (id, note, is_late), UPDATE (note), DELETE ON file",  # which excludes tableoid and ctid
+    )
+    with (
+        swept_postgres.app(**policies),
+        role_url(swept_postgres, *grants) as url,
+        ExitStack() as open_change,
+        open_batch(swept_postgres, policies, add_held_page, url) as db,
+    ):
         assert read(db, "SELECT file FROM page") == {11}
+
+
+FILES_WITH_PAGES = """
+    CREATE TABLE file (id serial PRIMARY KEY, note integer);
+    CREATE TABLE page (id integer PRIMARY KEY, file integer REFERENCES file ON DELETE CASCADE)"""
+ADD_FILE_WITH_PAGE = "WITH f AS (INSERT INTO file (note) VALUES (1) RETURNING id) INSERT INTO page SELECT id, id FROM f"
+
+
+def with_pages(policy: dict[str, Any], action: str) -> dict[str, Any]:
+    pages = {"table": "page", "column": "file", "action": action}
+    return {**policy, "children": [{**FILES, "where": "id >= 0", "children": [pages]}]}
+
+
+@pytest.mark.parametrize("move", ["during", "after"])
+@pytest.mark.parametrize(("policy", "action"), [(ARCHIVED, "delete"), (NOTES, "set_null")])
+def test_late_row_cannot_move_to_another_parent_without_its_children(
+    swept_postgres: Swept, writer: Writer, policy: dict[str, Any], action: str, move: str
+) -> None:
+    writer.execute(FILES_WITH_PAGES)
+
+    def add_and_move_file(sql: str) -> None:
+        open_change.close()
+        writer.execute("UPDATE file SET note = 2 WHERE id IN (SELECT id FROM file FOR NO KEY UPDATE SKIP LOCKED)")
+        if 'DELETE FROM "public"."page"' in sql or 'UPDATE "public"."page"' in sql:
+            writer.execute(ADD_FILE_WITH_PAGE)
+            if move == "during":
+                writer.execute("BEGIN; UPDATE file SET note = 2")
+                open_change.enter_context(commit_when_awaited(writer))
+
+    policies = {"notes": with_pages(policy, action)}
+    with ExitStack() as open_change, open_batch(swept_postgres, policies, add_and_move_file) as db:
+        assert read(db, "SELECT id FROM file") == read(db, "SELECT id FROM page WHERE file = id")
+        assert read(db, "SELECT id FROM file") == ({1} if move == "during" else set())
+        assert not read(db, "SELECT id FROM note")
+
+
+def test_row_that_arrives_between_two_child_tables_is_archived_whole(swept_postgres: Swept, writer: Writer) -> None:
+    writer.execute(f"{FILES_WITH_PAGES}; CREATE TABLE tag (file integer REFERENCES file ON DELETE CASCADE)")
+
+    def add_file(sql: str) -> None:
+        if 'DELETE FROM "public"."tag"' in sql:
+            writer.execute(f"{ADD_FILE_WITH_PAGE}; INSERT INTO tag VALUES (1)")
+
+    with open_batch(swept_postgres, {"notes": with_pages(ARCHIVED, "delete")}, add_file) as db:
+        assert read(db, "SELECT count(*) FROM redrive_archive_row") == {4}
+
+
+@pytest.mark.parametrize("brings", ["child", "owner"])
+def test_parent_that_keeps_gaining_children_is_reported_and_blocks_no_other(
+    swept_postgres: Swept, writer: Writer, brings: str
+) -> None:
+    swept, ids = swept_postgres, iter(range(100, 400))
+    add_notes(swept, 2, 3)
+    policies, arrival = {"notes": with_pages(NOTES, "delete")}, ADD_FILE_WITH_PAGE
+    if brings == "child":
+        writer.execute(FILES_WITH_PAGES)
+    else:
+        policies = create_owned_files(writer, "delete", "")
+        arrival = "INSERT INTO account VALUES ({0}); INSERT INTO folder VALUES ({0}); INSERT INTO file SELECT 0, 1, {0}"
+
+    def add_file(_db: Any, _cursor: Any, sql: str, *_: Any) -> None:
+        if '"public"."file"' in sql and (number := next(ids, None)):
+            writer.execute(arrival.format(number))
+
+    with swept.app(**{**policies, "notes": {**policies["notes"], "batch": 2}}) as app, ExitStack() as stack:
+        sweep = app.sweeps.run("notes").id
+        sa.event.listen(sa.Engine, "before_cursor_execute", add_file)
+        stack.callback(sa.event.remove, sa.Engine, "before_cursor_execute", add_file)
+        app.run(burst=True)
+        (tenant,) = app.sweeps.tenants(sweep)
+    assert next(ids, None), "the batch lasted as long as the inserts"
+    assert "rows of file" in str(tenant.problem)
+    assert (swept.notes(), tenant.deleted, tenant.failed) == ([1], 2, 1)
+    assert brings == "owner" or swept.notes("file") == swept.notes("page")
+
+
+def test_keyless_row_is_deleted_after_a_trigger_rewrites_its_links(swept_postgres: Swept, writer: Writer) -> None:
+    policies = create_owned_files(writer, "delete", "UNIQUE")
+    writer.execute("""
+        CREATE TABLE page (file integer REFERENCES file (id));
+        INSERT INTO page VALUES (0);
+        CREATE FUNCTION refile() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN UPDATE file SET folder = 1 WHERE id = OLD.file; RETURN NULL; END';
+        CREATE TRIGGER refile AFTER UPDATE ON page FOR EACH ROW EXECUTE FUNCTION refile()""")
+    with open_batch(swept_postgres, {**policies, "notes": with_pages(NOTES, "set_null")}, lambda _: None) as db:
+        assert not read(db, "SELECT id FROM note UNION SELECT id FROM file")
+
+
+def test_trigger_that_updates_the_locked_parents_hides_no_child(swept_postgres: Swept, writer: Writer) -> None:
+    writer.execute(f"""
+        {FILES_WITH_PAGES}; {ADD_FILE_WITH_PAGE}; {ADD_FILE_WITH_PAGE};
+        CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN UPDATE note SET at = at; UPDATE file SET note = note; RETURN OLD; END';
+        CREATE TRIGGER touch BEFORE DELETE ON page FOR EACH ROW EXECUTE FUNCTION touch()""")
+    for setting in ("hashjoin", "hashagg", "sort"):  # the remaining plan reads one parent at a time
+        writer.execute(f'ALTER DATABASE "{writer.info.dbname}" SET enable_{setting} = off')
+    with open_batch(swept_postgres, {"notes": with_pages(ARCHIVED, "delete")}, lambda _: None) as db:
+        assert read(db, "SELECT count(*) FROM redrive_archive_row") == {5}
 
 
 @pytest.mark.parametrize(("action", "key"), [("delete", ""), ("set_null", "PRIMARY KEY")])

@@ -50,7 +50,7 @@ class Archiver:
 
     def __init__(self, db: Connection, rows: Rows, sweep: str, tenant: str) -> None:
         """Prepare to copy the rows that one batch deletes. ``rows`` provides the cleanup policy's SQL and schema."""
-        self._db, self._rows, self._graph, self._policy = db, rows, rows.graph, rows.policy
+        self._db, self._graph, self._policy = db, rows.graph, rows.policy
         self._origin = {"policy": rows.policy.name, "sweep": sweep, "tenant": tenant}
         self.id = secrets.token_hex(16)
         self._originals_id = f"{self.id}/originals"
@@ -67,12 +67,12 @@ class Archiver:
     def copies(self, node: Node) -> bool:
         """Return whether the archive or an ``after_delete`` job needs a copy of the rows deleted from a node's table.
 
-        If so, they must be deleted through :meth:`delete`.
+        If so, they must be deleted through :meth:`prepare` and :meth:`delete`.
         """
         return self._statements.copies(node)
 
-    def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
-        """Run one table's DELETE and copy its rows. Return the key of the swept row that each of them belongs to."""
+    def prepare(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> None:
+        """Copy the values that resets and triggers will overwrite. Call this before clearing a node's references."""
         statements = self._statements.for_deletion(node, deletion)
         if node is next(iter(self._graph.deletion_order), self._graph.root):
             for original in self._statements.originals():
@@ -81,7 +81,10 @@ class Archiver:
             self._db.execute(statements.lock, parameters)
         for reset in statements.resets:
             self._copy(self.id, reset, parameters)
-        self._rows.clear_references(self._db, node, parameters)
+
+    def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
+        """Run one table's DELETE and copy its rows. Return the key of the swept row that each of them belongs to."""
+        statements = self._statements.for_deletion(node, deletion)
         part, records = self._copy(self.id, statements.rows, parameters)
         if statements.delete is not None:
             self._db.execute(statements.delete, parameters)

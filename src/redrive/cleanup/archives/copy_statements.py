@@ -23,7 +23,8 @@ from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.database.columns import TEXT, evaluate_on_row, quote_table
 from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.policies.scope import Scope
-from redrive.cleanup.selection.rows import Asked, Rows, lock_query, scope_shape
+from redrive.cleanup.selection.locks import lock_query
+from redrive.cleanup.selection.rows import Asked, Rows, scope_shape
 from redrive.errors import ConfigError
 
 
@@ -150,18 +151,18 @@ class CopyStatements:
     def _build_reset(self, node: Node, link: TableLink) -> RowCopy:
         referrer, table = Node(link.table, (*node.path, link), declared=False), self._graph.table(link.table)
         key = list(self.plan.reset_keys[link])
-        refers_to_deleted = self._rows.conditions.descends_from(referrer, table, self._rows.matches_keys)
-        is_reset = sa.and_(refers_to_deleted, evaluate_on_row(link.where, table))
-        for cleared in node.set_null:
-            if cleared.path[-1] == link:
-                is_reset = sa.and_(is_reset, *self._rows.lock_tests(cleared, table))
-        copy = self._select(referrer, table, is_reset, self._layout(referrer, [*key, *link.columns], key))
+        refers = self._rows.conditions.descends_from(referrer, table, self._rows.matches_keys, lock_path=True)
+        is_reset = sa.and_(refers, evaluate_on_row(link.where, table))
+        layout = self._layout(referrer, [*key, *link.columns], key)
+        # A late row must not leave between its copy and its reset.
+        copy = self._select(referrer, table, is_reset, layout, lock=not link.enforced)
         return copy._replace(inherited_row=self._inherited_row(referrer, table, is_reset))
 
-    def _select(self, node: Node, table: Any, condition: Test, layout: Layout) -> RowCopy:
+    def _select(self, node: Node, table: Any, condition: Test, layout: Layout, *, lock: bool = False) -> RowCopy:
         """Build the copy of the matching rows, which leaves them in place."""
         values, query = self._values(node, table, layout), sa.select().select_from(table).where(condition)
         if self._graph.is_postgres:
+            query = query.with_for_update() if lock else query
             return RowCopy(layout, storing_query(layout, query.add_columns(array(values).label("cells"))))
         return RowCopy(layout, query.add_columns(*values))
 

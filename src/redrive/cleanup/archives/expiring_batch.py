@@ -29,7 +29,7 @@ from redrive.cleanup.database.columns import any_row, split_name
 from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.policies.policy import AfterDelete, RowHold
 from redrive.cleanup.policies.scope import Scope
-from redrive.cleanup.selection.rows import acquire_locks
+from redrive.cleanup.selection.locks import acquire_locks
 from redrive.errors import ConfigError
 
 _CONVERSION_ERRORS: Final = ("22", "23", "42704")
@@ -131,7 +131,7 @@ class ExpiringBatch:
         share_guard(self._db, self.header.sweep, self.header.tenant)
         for relation in self._relations if self._graph.is_postgres else ():
             if relation.node.owners:
-                for lock in self._resolved.rows.ancestor_locks(relation.node, relation.rows, sa.true()):
+                for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
                     acquire_locks(self._db, lock, self._parameters)
 
     def held_records(self) -> set[RecordKey]:

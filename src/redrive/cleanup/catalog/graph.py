@@ -186,10 +186,6 @@ class Node:
     """The foreign keys and declared children by which an archived row can refer to a deleted row."""
     set_null: list[Node] = field(default_factory=list)
     """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
-    unique_key: tuple[str, ...] = ()
-    """A readable key without NULLs, if there is one. Set only on PostgreSQL, if :attr:`can_gain_rows`."""
-    has_keys_per_part: bool = False
-    """Whether a key may repeat in another partition or inheriting table, and the role may read ``tableoid``."""
 
     @property
     def can_be_held(self) -> bool:
@@ -483,24 +479,6 @@ class Graph:
             parents = {link.parent for link in self.nullified}
             nodes += [near for node in self.nodes if node.table in parents for near in (node, *node.set_null)]
         return [node for node in dict.fromkeys(nodes) if self.is_postgres and node.can_gain_rows]
-
-    def late_row_key(self, node: Node) -> list[str]:
-        """Return the columns by which a batch recognises the rows that it has locked in one of :attr:`late_nodes`.
-
-        Without a unique key, these are the columns that link a row to others, so equal rows need the same locks.
-        """
-        if node.unique_key:
-            return list(node.unique_key)
-        incoming = [referrer.path[-1] for referrer in (*node.children, *node.altered)]
-        incoming += [reference.link for reference in node.references]
-        if self.policy.archive_us is not None:
-            incoming += [link for link in self.nullified if link.parent == node.table]
-        names = {name for link in incoming for name in link.referred}
-        names.update(*(link.columns for owner in node.owners for link in owner.path[0].links))
-        names.update(*(path.links[0].columns if path.links else [path.column] for path in self.tenant_paths(node)))
-        names.update(*(protection.names for protection in node.protections))
-        cleared = {name for link in self.nullified if link.table == node.table for name in link.cleared}
-        return sorted((names - cleared).union(node.path[-1].columns))
 
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""

@@ -254,11 +254,6 @@ class SchemaCatalog:
         required_columns = {*self.not_null_columns(table), *self.primary_key(table)}
         return [key for key in self.unique_keys(table) if set(key) <= required_columns]
 
-    def has_keys_per_part(self, table: str) -> bool:
-        """Return whether a table has inheriting tables, or a foreign key refers to only one of its partitions."""
-        name, *parts = self.parts(table)
-        return any(key.to != name for key in self.to(table)) if self.is_partitioned(table) else bool(parts)
-
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether the database guarantees that the columns identify one row."""
         return any(set(key) <= set(columns) for key in self.unique_keys(table))

@@ -382,11 +382,6 @@ class _Builder:
         # Reading a table's columns checks that it exists, and caches their types for the graph.
         self._catalog.columns(table)
         node = Node(table, path, declared)
-        if self._catalog.is_postgres and node.can_gain_rows:
-            is_readable = self._catalog.can_read_all_columns(table)
-            node.has_keys_per_part = is_readable and self._catalog.has_keys_per_part(table)
-            if is_readable or self._policy.archive_us is not None:
-                node.unique_key = next(iter(self._catalog.row_keys(table)), ())
         keeps_other_tenants = bool(path) and not (is_reset or node.is_in_parent_table or self._deletes_unexpired(table))
         protections = (self._node_protection(node, source, keeps_other_tenants) for source in self._holds_on(table))
         node.protections = list(dict.fromkeys(protections))

@@ -121,7 +121,8 @@ def process_batch(
     With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
     With ``is_withdrawn``, a restore has withdrawn this version of the policy, so the partition is postponed.
 
-    Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
+    Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition`, :class:`NotDone` and
+    :class:`ChildrenChanged`.
     """
     now = clock()
     partition = _lock_partition(db, delivery, fence)

@@ -32,6 +32,7 @@ from redrive.cleanup.deletion.removal import NotDone
 from redrive.cleanup.deletion.row_rate import Allowance, batch_limit
 from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal
 from redrive.cleanup.policies.policy import Health, RetentionPolicy
+from redrive.cleanup.selection.locks import ChildrenChanged
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
     SweptDatabase,
@@ -264,15 +265,18 @@ class Cleaner:
         size, cause = bisection.limit(max_size), None
         try:
             batch = self._run_batch(context, target, policy, sweep, size)
-        except sa.exc.DBAPIError as exc:
-            if (rejection := find_rejection(exc)) is None:
+        except (sa.exc.DBAPIError, ChildrenChanged) as exc:
+            if (rejection := exc if isinstance(exc, ChildrenChanged) else find_rejection(exc)) is None:
                 raise
             bisection.record_rollback(size)
             if size > 1:
                 return BatchResult(0, None)
-            rows = target.rows(policy)
-            with target.read_transaction() as db:
-                cause = describe_rejection(db, rows, rejection)
+            if isinstance(rejection, ChildrenChanged):
+                cause = str(rejection)
+            else:
+                rows = target.rows(policy)
+                with target.read_transaction() as db:
+                    cause = describe_rejection(db, rows, rejection)
         if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
             batch = self._run_batch(context, target, policy, sweep, 1, skip=cause)
         bisection.record_commit(batch.chosen or size, skipped=cause is not None)

@@ -1,4 +1,4 @@
-"""Rows that a trigger or constraint rejects: how a partition isolates, skips and reports them.
+"""Rows that a trigger or constraint rejects, or that keep gaining children: how a partition skips and reports them.
 
 A rejected batch is rolled back and bisected in separate transactions. Savepoints would not do, because deferred
 constraints are checked at commit, and SQLite's ``RAISE(ROLLBACK)`` ends the whole transaction.

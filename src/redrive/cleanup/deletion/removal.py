@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -16,8 +16,12 @@ from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
-from redrive.cleanup.selection.rows import Asked, Rows, acquire_locks, key_text, row_key
+from redrive.cleanup.selection.locks import ChildrenChanged
+from redrive.cleanup.selection.rows import Asked, Rows, key_text, row_key
 from redrive.errors import ConfigError
+
+MAX_RESTARTS: Final = 2
+"""How often a batch starts again because children without a foreign key have arrived."""
 
 
 class NotDone(Exception):
@@ -62,7 +66,7 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
     graph, parameters = rows.graph, rows.key_parameters(scope, [])
     yield first_statement(db, rows, rows.policy, scope, 0)
     if graph.is_postgres and not graph.single_statement:
-        yield from ((lock, parameters) for lock in rows.locks)
+        yield from ((lock, parameters) for lock in rows.row_locks.initial)
         yield rows.removable_keys_query(scope, keys=[])
     if rows.policy.function is not None:
         return
@@ -72,18 +76,15 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
         if graph.is_postgres:
             yield copying.table_locks, {}
     actions = [*((deletion, parameters) for deletion in rows.child_deletions), rows.remove(scope, keys=[])]
-    for node, (action, key_values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
-        late_locks = rows.late_locks[node]
-        yield from ((lock, key_values) for lock in late_locks.rows.values())
-        values: dict[str, Any] = key_values | {name: [] for name in late_locks.rows}
-        yield from ((lock, values) for lock in late_locks.owners)
+    for node, (action, values) in zip([*graph.deletion_order, graph.root], actions, strict=True):
+        late_locks = rows.row_locks.late[node]
+        yield from ((lock, values) for lock in (*late_locks.rows.values(), *late_locks.owners))
         yield from ((rows.reference_updates[referrer], values) for referrer in node.set_null)
         if copying is not None and (copying.copies(node) or node is graph.root):
             yield from copying.executions(node, action, values)
         else:
             yield action, values
-        if node in rows.rechecks:
-            yield rows.rechecks[node], values
+        yield from ((checks[node], values) for checks in (rows.rechecks, rows.leftovers) if node in checks)
 
 
 def remove(
@@ -92,7 +93,8 @@ def remove(
     """Apply the policy's action to the next removable rows.
 
     With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
-    Raises :class:`ConfigError` if the deletion may have cascaded along a foreign key that is newer than ``rows``.
+    Raises :class:`ConfigError` if the deletion may have cascaded along a foreign key that is newer than ``rows``,
+    and :class:`ChildrenChanged` if children keep arriving.
     """
     if tables_for(policy) and not sweep:
         raise ValueError("a policy with archive or after_delete needs the sweep's ID")
@@ -122,8 +124,8 @@ def _remove(
         return RemovedRows(0, None, 0, "")
     keys, child_count = [row_key(position[1:]) for position in positions], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
-        for lock in rows.locks:
-            acquire_locks(db, lock, rows.key_parameters(scope, keys))
+        for lock in rows.row_locks.initial:
+            rows.row_locks.acquire(db, lock, rows.key_parameters(scope, keys))
         keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
     if policy.function is not None and keys:
         with preserve_locks(db):
@@ -159,13 +161,19 @@ def _remove_with_children(
     """
     if not (rows.child_deletions or rows.graph.root.set_null or (archiver and rows.graph.nullified)):
         return _remove_roots(db, rows, scope, keys, archiver), 0
+    restarts = 0
     while keys:
-        with db.begin_nested() as savepoint:
-            removed_keys, child_count = _try_removal(db, rows, scope, keys, archiver)
-            if len(removed_keys) >= len(keys):
-                return removed_keys, child_count
-            savepoint.rollback()
-        keys = removed_keys
+        try:
+            with db.begin_nested() as savepoint:
+                removed_keys, child_count = _try_removal(db, rows, scope, keys, archiver)
+                if len(removed_keys) >= len(keys):
+                    return removed_keys, child_count
+                savepoint.rollback()
+            keys = removed_keys
+        except ChildrenChanged:
+            keys, restarts = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys)), restarts + 1
+            if keys and restarts > MAX_RESTARTS:
+                raise
     return [], 0
 
 
@@ -173,31 +181,46 @@ def _try_removal(
     db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None
 ) -> tuple[list[Key], int]:
     """Remove descendants and then ``keys``. If fewer keys are returned, the caller must roll back and try those."""
-    key_parameters, child_count = rows.key_parameters(scope, keys), 0
+    parameters, child_count = rows.key_parameters(scope, keys), 0
     for node, deletion in zip(rows.graph.deletion_order, rows.child_deletions, strict=True):
-        parameters = rows.lock_late_rows(db, node, key_parameters)
-        child_count += _delete_rows(db, rows, node, deletion, parameters, archiver)
+        node_archiver = archiver if archiver is not None and archiver.copies(node) else None
+        locked_counts = _prepare_removal(db, rows, node, deletion, parameters, node_archiver)
+        deleted_count = _delete_rows(db, node, deletion, parameters, node_archiver)
+        rows.row_locks.check_counts(db, node, parameters, locked_counts, {node: deleted_count})
         if node in rows.rechecks and len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
             return free_keys, 0
+        if node in rows.leftovers and db.scalar(rows.leftovers[node], parameters):
+            raise ChildrenChanged(node, *node.children)
+        child_count += deleted_count
     return _remove_roots(db, rows, scope, keys, archiver), child_count
 
 
 def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
     """Apply the policy's action to ``keys`` in the swept table, archiving if needed. Return the affected keys."""
     action, parameters = rows.remove(scope, keys=keys)
-    parameters = rows.lock_late_rows(db, rows.graph.root, parameters)
+    _prepare_removal(db, rows, rows.graph.root, action, parameters, archiver)
     if archiver is None:
-        rows.clear_references(db, rows.graph.root, parameters)
         return _fetch_keys(db, (action, parameters))
     return archiver.delete(rows.graph.root, action, parameters)
 
 
+def _prepare_removal(
+    db: Connection, rows: Rows, node: Node, action: Any, parameters: dict[str, Any], archiver: Archiver | None
+) -> dict[Node, int]:
+    """Lock a node's late rows, then copy and clear the references to its rows. Return the numbers of locked rows."""
+    locked_counts = rows.row_locks.lock_late_rows(db, node, parameters)
+    if archiver is not None:
+        archiver.prepare(node, action, parameters)
+    cleared_counts = rows.clear_references(db, node, parameters)
+    rows.row_locks.check_counts(db, node, parameters, locked_counts, cleared_counts)
+    return locked_counts
+
+
 def _delete_rows(
-    db: Connection, rows: Rows, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
+    db: Connection, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
 ) -> int:
-    if archiver is not None and archiver.copies(node):
+    if archiver is not None:
         return len(archiver.delete(node, deletion, parameters))
-    rows.clear_references(db, node, parameters)
     if db.dialect.name == "postgresql":
         return db.execute(deletion, parameters).rowcount
     # SQLite's row count omits the rows that a cascade within the table reaches first.

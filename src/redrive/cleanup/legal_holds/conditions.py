@@ -6,7 +6,7 @@ names begin with a digit so that SQLAlchemy never mistakes one for a column's ne
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final, Literal
@@ -269,10 +269,9 @@ class Conditions:
             tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
         )
 
-    def has_descendants(self, node: Node, row_tests: Callable[[Node, FromClause], Iterator[Test]]) -> Test:
-        """Test whether any row of ``node`` that passes ``row_tests`` belongs to the swept row."""
-        row = self._row_of(node)
-        return self._any_descendant(node, row, and_(sa.true(), *row_tests(node, row)))
+    def has_descendants(self, node: Node) -> Test:
+        """Test whether any row of ``node`` belongs to the swept row."""
+        return self._any_descendant(node, self._row_of(node), sa.true())
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is the current row of the swept table, or descends from it."""
@@ -281,14 +280,21 @@ class Conditions:
         tables, joins = self._descend(self.table, node.path[:-1])
         return self._exists_in_descendants(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
 
-    def descends_from(self, node: Node, row: FromClause, roots: Test) -> Test:
+    def descends_from(self, node: Node, row: FromClause, roots: Test, *, lock_path: bool = False) -> Test:
         """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
 
-        The ``where`` option of ``node`` itself is not applied.
+        The ``where`` option of ``node`` itself is not applied. With ``lock_path``, the condition locks any late rows
+        between the two, so that they cannot move to another parent after losing their children.
         """
         *upper_links, link = node.path
         root_rows = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
         tables, joins = self._descend(root_rows.subquery(), upper_links)
+        if lock_path and self._graph.is_postgres and not all(upper.enforced for upper in upper_links):
+            query = sa.select(*(tables[-1].c[name] for name in link.referred)).where(*joins).correlate(None)
+            parents = query.with_for_update().cte(nesting=True)
+            # FOR UPDATE skips rows that the statement or its triggers have changed. Counting takes all locks first.
+            count = sa.select(func.count()).select_from(parents).correlate(None).scalar_subquery()
+            return among(column_pairs(link, row, parents), count > 0)
         return among(column_pairs(link, row, tables[-1]), *joins)
 
     # Tenants

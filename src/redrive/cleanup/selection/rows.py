@@ -1,4 +1,4 @@
-"""Statements that find, count, lock and remove the expired rows of a policy's table.
+"""Statements that find, count and remove the expired rows of a policy's table.
 
 Names are validated and quoted, and values are parameters. The only SQL text is the policy's own ``where`` and ``age``.
 """
@@ -6,19 +6,19 @@ Names are validated and quoted, and values are parameters. The only SQL text is 
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, wraps
-from typing import Any, Final, NamedTuple, NoReturn, Self
+from typing import Any, Final, NoReturn, Self
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, or_
 from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 
-from redrive.cleanup.catalog.graph import Graph, Node, Owner
+from redrive._compat import lazy_names
+from redrive.cleanup.catalog.graph import Graph, Node
 from redrive.cleanup.catalog.joins import Test, join_condition
-from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
 from redrive.cleanup.catalog.periods import INVALID_CUTOFF
 from redrive.cleanup.catalog.schema import read_schema
 from redrive.cleanup.database import times
@@ -38,6 +38,7 @@ from redrive.cleanup.database.columns import (
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
+from redrive.cleanup.selection.locks import RowLocks
 from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
 
@@ -51,15 +52,6 @@ _SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
 _FREE, _HELD = -2, -1
 Asked = tuple[Any, dict[str, Any]]
 """A statement and its parameters, ready for ``execute``."""
-
-
-class LateLocks(NamedTuple):
-    """The statements that lock what one node's deletion changes, as far as it can arrive after :attr:`Rows.locks`."""
-
-    rows: dict[str, Any]
-    """Lock the node's rows, then those that refer to them. Each returns keys for the parameter that it is listed by."""
-    owners: list[Any]
-    """Lock the owners of those keys only, so that further arrivals cannot prolong :func:`acquire_locks`."""
 
 
 def scope_shape(scope: Scope) -> tuple[bool, ...]:
@@ -119,7 +111,7 @@ class Rows:
     @cached_statement
     def lock_next_query(self, scope: Scope) -> Any:
         """Build the SELECT that locks the next removable rows and returns each one's timestamp and key."""
-        return _for_update(self._select_next(scope))
+        return self._select_next(scope).with_for_update()
 
     @cached_statement
     def next_positions_query(self, scope: Scope) -> Any:
@@ -135,83 +127,9 @@ class Rows:
         )
 
     @cached_property
-    def locks(self) -> list[Any]:
-        """Statements that lock the other rows on which removing ``keys`` depends.
-
-        These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
-        Run each with :func:`acquire_locks`. Each level of descendants has its own statement, whose snapshot includes
-        the rows that were added while the batch waited for their parents.
-        """
-        graph, locks_by_depth, origins = self.graph, defaultdict(list), []
-        for node in (graph.root, *graph.locked_nodes):
-            table, row_filter = self._rows_to_lock(node)
-            if node.path:
-                locks_by_depth[len(node.path)].append(lock_query(table, row_filter))
-            origins.append(self._lock_origin(node, table, row_filter))
-        levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
-        return [*levels, *lock_owners(graph, origins)]
-
-    @cached_property
-    def late_locks(self) -> dict[Node, LateLocks]:
-        """For each node, the statements of :meth:`lock_late_rows`. There are none if all links have foreign keys."""
-        locks = {}
-        for node in self.graph.nodes:
-            row_locks, origins = {}, []
-            for changed in dict.fromkeys([node, *node.altered, *node.set_null]):
-                if name := self._locked_key_parameters.get(changed):
-                    table, row_filter = self._rows_to_lock(changed)
-                    row_locks[name] = _for_update(sa.select(self._late_key_text(changed, table)).where(row_filter))
-                    origins.append(
-                        self._lock_origin(changed, table, and_(row_filter, *self.lock_tests(changed, table)))
-                    )
-            locks[node] = LateLocks(row_locks, lock_owners(self.graph, origins))
-        return locks
-
-    def lock_late_rows(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[str, Any]:
-        """Take the locks that deleting a node's rows still needs, and return ``parameters`` with the locked keys."""
-        locks = self.late_locks[node]
-        parameters = parameters | {name: db.scalars(lock, parameters).all() for name, lock in locks.rows.items()}
-        for lock in locks.owners:
-            acquire_locks(db, lock, parameters)
-        return parameters
-
-    def lock_tests(self, node: Node, table: sa.FromClause) -> Iterator[Test]:
-        """Yield the test that skips rows newer than :meth:`lock_late_rows`, as if they had arrived after the batch."""
-        if name := self._locked_key_parameters.get(node):
-            # The subquery hides the array's size and IS TRUE prevents a join, so PostgreSQL always hashes the keys.
-            locked_keys = sa.select(sa.bindparam(name, type_=sa.ARRAY(TEXT))).scalar_subquery()
-            yield self._late_key_text(node, table).in_(sa.select(sa.func.unnest(locked_keys))).is_(sa.true())
-
-    @cached_property
-    def _locked_key_parameters(self) -> dict[Node, str]:
-        return {node: f"1locked{number}" for number, node in enumerate(self.graph.late_nodes)}
-
-    def _rows_to_lock(self, node: Node) -> tuple[sa.TableClause, Test]:
-        """Return a node's table, and the test for its rows that belong to ``keys``."""
-        if not node.path:
-            return self._table, self.matches_keys
-        table, link = self.graph.table(node.table), node.path[-1]
-        # Under a foreign key, also lock the rows that an update could bring into ``where``.
-        matches = condition(None if link.enforced else link.where)
-        return table, and_(self.conditions.descends_from(node, table, self.matches_keys), matches)
-
-    def _late_key_text(self, node: Node, table: sa.FromClause) -> ColumnElement[str]:
-        key: list[ColumnElement[Any]] = [table.c[name] for name in self.graph.late_row_key(node)]
-        if node.has_keys_per_part:
-            key.append(sa.column("tableoid"))
-        return sa.cast(sa.func.row(*key), TEXT).collate("C")
-
-    def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
-        """Yield the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
-        yield from lock_owners(self.graph, [self._lock_origin(node, table, which)])
-
-    def _lock_origin(self, node: Node, table: sa.FromClause, which: Test) -> WalkOrigin:
-        """Return the start of a walk from the rows matching ``which`` to their owners and to the tenants of both."""
-        paths = [path.steps for path in self.graph.tenant_paths(node)]
-        for owner in node.owners:
-            paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
-        query = sa.select().select_from(table).where(which).correlate(None)
-        return WalkOrigin(table, query, [Owner(path, ()) for path in paths])
+    def row_locks(self) -> RowLocks:
+        """The locks on the other rows on which removing ``keys`` depends."""
+        return RowLocks(self.graph, self.conditions, self.matches_keys)
 
     @cached_statement
     def removable_keys_query(self, scope: Scope) -> Any:
@@ -239,19 +157,19 @@ class Rows:
 
     def descendants(self, node: Node) -> tuple[sa.TableClause, Test]:
         """Return a child node's table, and the test for its rows that are to be deleted with ``keys``."""
+        table, is_descendant = self._descendants_of(node, self._locked_rows_filter(node))
+        return table, and_(is_descendant, *self.conditions.not_held_conditions(node, table))
+
+    def _descendants_of(self, node: Node, roots: Test) -> tuple[sa.TableClause, Test]:
         table, link = self.graph.table(node.table), node.path[-1]
         matches = condition(self.graph.link_where(link, "AND"))
-        filters = [self.conditions.descends_from(node, table, self._locked_rows_filter(node)), matches]
-        if link.table == link.parent:  # a row that refers to itself is deleted as the parent
+        filters = [self.conditions.descends_from(node, table, roots, lock_path=True), matches]
+        if node.is_in_parent_table and not link.cleared:  # a row that refers to itself is deleted as the parent
             filters.append(times.is_not_true(join_condition(link, table, table)))
-        return table, and_(*filters, *self.conditions.not_held_conditions(node, table))
+        return table, and_(*filters)
 
     def _safe_cascade_tests(self, node: Node, table: sa.FromClause) -> Iterator[Test]:
-        """Yield the tests that leave a late row in place unless it is locked and has no children.
-
-        A cascade also reaches rows that the DELETE cannot see. Only an earlier statement's lock rules those out.
-        """
-        yield from self.lock_tests(node, table)
+        """Yield the tests that leave a late row for :attr:`leftovers` if a cascade could reach its children."""
         for child in node.children if node in self.graph.late_nodes else ():
             if (link := child.path[-1]).enforced or link.has_partial_key:
                 row = self.graph.table(child.table).alias()
@@ -266,33 +184,36 @@ class Rows:
 
         Such a deletion leaves the rows of a key that has become protected. The protection may end again before the
         next statement, so the query also looks for remaining rows, which a cascade would delete without a copy.
-        Rows that arrived too late to be locked keep only their own parents, so that they cannot stall the sweep.
         """
         queries = {}
         for node in set(self.graph.rechecked_nodes).intersection(self.graph.deletion_order):
             queries[node] = sa.select(*_labelled_values(self._key)).where(self._locked_rows_filter(node))
-            if node.path[-1].enforced and not node.is_in_parent_table:
-                queries[node] = queries[node].where(~self.conditions.has_descendants(node, self.lock_tests))
+            if not (node.can_gain_rows or node.is_in_parent_table):
+                queries[node] = queries[node].where(~self.conditions.has_descendants(node))
         return queries
+
+    @cached_property
+    def leftovers(self) -> dict[Node, Any]:
+        """The queries for whether a deletion has left a late row that may have lost children, or may yet cascade."""
+        return {
+            node: sa.select(any_row(*self._descendants_of(node, self.matches_keys)))
+            for node in self.rechecks
+            if node.can_gain_rows and (node.children or node.set_null or node.path[-1].has_partial_key)
+        }
 
     @cached_property
     def reference_updates(self) -> dict[Node, Any]:
         """For each ``set_null`` child, the statement that clears its references to ``keys`` or their descendants."""
         updates = {}
         for referrer in (referrer for node in self.graph.nodes for referrer in node.set_null):
-            table, link = self.graph.table(referrer.table), referrer.path[-1]
-            matches = condition(self.graph.link_where(link, "AND"))
-            filters = [self.conditions.descends_from(referrer, table, self._locked_rows_filter(referrer)), matches]
-            filters += self.lock_tests(referrer, table)
-            if referrer.can_gain_rows:  # without a unique key, an unlocked row can equal a locked one but for its flag
-                filters += self.conditions.not_held_conditions(referrer, table)
-            updates[referrer] = sa.update(table).where(*filters).values(dict.fromkeys(link.cleared, sa.null()))
+            table, row_filter = self._descendants_of(referrer, self._locked_rows_filter(referrer))
+            nulls = dict.fromkeys(referrer.path[-1].cleared, sa.null())
+            updates[referrer] = sa.update(table).where(row_filter).values(nulls)
         return updates
 
-    def clear_references(self, db: Connection, node: Node, parameters: dict[str, Any]) -> None:
-        """Clear the references of a node's ``set_null`` children. Call this just before deleting the node's rows."""
-        for referrer in node.set_null:
-            db.execute(self.reference_updates[referrer], parameters)
+    def clear_references(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[Node, int]:
+        """Clear and count the references of a node's ``set_null`` children, just before deleting the node's rows."""
+        return {child: db.execute(self.reference_updates[child], parameters).rowcount for child in node.set_null}
 
     def _locked_rows_filter(self, node: Node) -> Test:
         """Match the swept rows in the ``keys`` parameter, which the batch has locked, for a statement on ``node``.
@@ -649,6 +570,15 @@ class Rows:
     # Kept for callers of earlier releases
 
     @property
+    def locks(self) -> list[Any]:
+        """An alias of :attr:`RowLocks.initial`."""
+        return self.row_locks.initial
+
+    def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
+        """Yield the queries of :meth:`RowLocks.for_ancestors`."""
+        yield from self.row_locks.for_ancestors(node, table, which)
+
+    @property
     def held_by_key(self) -> bool:
         """Whether holds refer to rows only by key, so that updating a row cannot bring it under a hold."""
         return all(protection.names == self.graph.key for protection in self.graph.root.protections)
@@ -656,7 +586,7 @@ class Rows:
     def lock_children(self, child: Child, keys: Sequence[Value]) -> Asked:
         """Lock one child table's rows for ``keys``."""
         deletion, parameters = self.remove_children(child, keys)
-        return _for_update(sa.select(deletion.table).where(deletion.whereclause)), parameters
+        return sa.select(deletion.table).where(deletion.whereclause).with_for_update(), parameters
 
     def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
         """Delete one child table's rows for ``keys``, without checking holds."""
@@ -677,27 +607,6 @@ def key_text(key: Key) -> str:
     return str(key)
 
 
-def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
-    """Run a locking statement.
-
-    A statement cannot see all that a writer committed while it waited, such as a chain of references that was
-    redirected to a new row. So a statement that locks a chain is repeated until it finds no other rows.
-    """
-    previous, locked = set[Any](), set(db.execute(lock, parameters))
-    while lock.get_execution_options().get("locks_chain") and locked != previous:
-        previous, locked = locked, set(db.execute(lock, parameters))
-
-
-def lock_query(table: sa.FromClause, row_filter: Test) -> sa.Select[Any]:
-    """Build the statement that locks the matching rows and returns only their number."""
-    locked_rows = _for_update(sa.select(1).select_from(table).where(row_filter))
-    return sa.select(sa.func.count()).select_from(locked_rows.subquery())
-
-
-def _for_update(query: Any) -> Any:
-    return query.with_for_update()
-
-
 def _labelled_values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:
     """Prepare columns for selecting: cast to text on PostgreSQL, and labelled by position."""
     return [read(column).label(f"{number}value") for number, column in enumerate(columns)]
@@ -708,6 +617,9 @@ def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[
     if value is None:
         return sa.null()
     return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)
+
+
+__getattr__ = lazy_names(__name__, "redrive.cleanup.selection.locks", "acquire_locks")
 
 
 create_dicts(globals())

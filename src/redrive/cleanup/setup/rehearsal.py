@@ -21,6 +21,7 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.restores.restore_rehearsal import rehearse_restore
 from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE
+from redrive.cleanup.selection.locks import ChildrenChanged
 from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.target import SweptDatabase, is_lock_conflict
 from redrive.errors import ConfigError, Conflict
@@ -121,6 +122,8 @@ class _SampleTrial:
                     errors += self._restore(db, sweep)
         except (ConfigError, Conflict) as exc:
             errors.append(self._error(step, exc.message, exc.hint))
+        except ChildrenChanged as exc:
+            errors.append(self._error(step, str(exc), "if this recurs, exclude those rows with where"))
         except sa.exc.DBAPIError as exc:
             errors.append(self._database_error(step, exc))
         return errors

@@ -1,0 +1,143 @@
+"""The PostgreSQL row locks that keep a batch's hold tests true until it commits.
+
+Locking a parent keeps out new children only under a foreign key. Without one, "late" rows can arrive at any time. A
+batch locks and counts them just before it changes them. No other transaction can take a locked row away, so a higher
+count afterwards reveals a row that was not locked, and the change is rolled back. Counting needs no key or privilege.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection, and_
+
+from redrive.cleanup.catalog.graph import Graph, Node, Owner
+from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
+from redrive.cleanup.database.columns import condition
+from redrive.cleanup.legal_holds.conditions import Conditions
+
+MAX_CHAIN_REPEATS: Final = 10
+"""How often a batch locks the owners of further late rows before it gives up, because new holds wait meanwhile."""
+
+
+class ChildrenChanged(Exception):
+    """A batch did not change the same children as it had locked, and must be rolled back."""
+
+    def __init__(self, *nodes: Node) -> None:
+        tables = " or ".join(dict.fromkeys(node.table for node in nodes))
+        super().__init__(
+            f"rows of {tables} keep arriving, or a trigger keeps them (add a foreign key, or change the trigger)"
+        )
+
+
+class LateLocks(NamedTuple):
+    """The statements that lock the late rows which one node's deletion changes."""
+
+    rows: dict[Node, sa.Select[Any]]
+    """Lock and count the node's rows, then those that refer to them."""
+    owners: list[sa.Select[Any]]
+
+
+class RowLocks:
+    """Locks the rows related to the swept rows that satisfy ``matches_keys``, which must be locked already."""
+
+    def __init__(self, graph: Graph, conditions: Conditions, matches_keys: Test) -> None:
+        self._graph, self._conditions, self._matches_keys = graph, conditions, matches_keys
+
+    @cached_property
+    def initial(self) -> list[Any]:
+        """The statements to run with :meth:`acquire` before holds are tested.
+
+        They lock descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
+        Each level of descendants has its own statement, whose snapshot includes the rows that were added while the
+        batch waited for their parents.
+        """
+        graph, locks_by_depth = self._graph, defaultdict(list)
+        origins = [self._origin(graph.root, self._conditions.table, self._matches_keys)]
+        for node in graph.locked_nodes:
+            locks_by_depth[len(node.path)].append(lock_query(*self._rows_of(node)))
+            origins.append(self._origin(node, *self._rows_of(node)))
+        levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
+        return [*levels, *lock_owners(graph, origins)]
+
+    @cached_property
+    def late(self) -> dict[Node, LateLocks]:
+        """For each node, the statements of :meth:`lock_late_rows`. There are none if all links have foreign keys."""
+        graph, locks = self._graph, {}
+        for node in graph.nodes:
+            nodes = [near for near in dict.fromkeys([node, *node.altered, *node.set_null]) if near in graph.late_nodes]
+            locks[node] = LateLocks(
+                {late: lock_query(*self._rows_of(late, lock_path=True)) for late in nodes},
+                lock_owners(graph, [self._origin(late, *self._rows_of(late)) for late in nodes]),
+            )
+        return locks
+
+    def acquire(self, db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
+        """Run a locking statement. Raises :class:`ChildrenChanged` if late rows keep bringing new owners."""
+        late_nodes = self._graph.late_nodes
+        if not acquire_locks(db, lock, parameters, MAX_CHAIN_REPEATS if late_nodes else None):
+            raise ChildrenChanged(*late_nodes)
+
+    def lock_late_rows(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[Node, int]:
+        """Take the locks that deleting a node's rows still needs, and return the numbers of locked rows."""
+        counts = {late: db.execute(lock, parameters).scalar_one() for late, lock in self.late[node].rows.items()}
+        for lock in self.late[node].owners:
+            self.acquire(db, lock, parameters)
+        return counts
+
+    def check_counts(
+        self,
+        db: Connection,
+        node: Node,
+        parameters: dict[str, Any],
+        locked: Mapping[Node, int],
+        changed: Mapping[Node, int],
+    ) -> None:
+        """Raise :class:`ChildrenChanged` if the ``changed`` and the remaining rows outnumber the ``locked`` ones."""
+        for late, lock in self.late[node].rows.items():
+            if late in changed and changed[late] + db.execute(lock, parameters).scalar_one() > locked[late]:
+                raise ChildrenChanged(late)
+
+    def for_ancestors(self, node: Node, table: sa.FromClause, which: Test) -> list[sa.Select[Any]]:
+        """Return the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
+        return lock_owners(self._graph, [self._origin(node, table, which)])
+
+    def _rows_of(self, node: Node, *, lock_path: bool = False) -> tuple[sa.TableClause, Test]:
+        """Return a child node's table, and the test for its rows that belong to the swept rows."""
+        table, link = self._graph.table(node.table), node.path[-1]
+        descends = self._conditions.descends_from(node, table, self._matches_keys, lock_path=lock_path)
+        # Under a foreign key, also lock the rows that an update could bring into ``where``.
+        return table, and_(descends, condition(None if link.enforced else link.where))
+
+    def _origin(self, node: Node, table: sa.FromClause, which: Test) -> WalkOrigin:
+        """Return the start of a walk from the rows matching ``which`` to their owners and to the tenants of both."""
+        paths = [path.steps for path in self._graph.tenant_paths(node)]
+        for owner in node.owners:
+            paths += [owner.path, *(owner.path + path.steps for path in self._graph.tenant_paths(owner))]
+        query = sa.select().select_from(table).where(which).correlate(None)
+        return WalkOrigin(table, query, [Owner(path, ()) for path in paths])
+
+
+def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any], max_repeats: int | None = None) -> bool:
+    """Run a locking statement, and return whether it has locked all its rows within ``max_repeats``.
+
+    A statement cannot see all that a writer committed while it waited, such as a chain of references that was
+    redirected to a new row. So a statement that locks a chain is repeated until it finds no other rows.
+    """
+    previous, locked, repeats = set[Any](), set(db.execute(lock, parameters)), 0
+    while lock.get_execution_options().get("locks_chain") and locked != previous:
+        if repeats == max_repeats:
+            return False
+        previous, locked, repeats = locked, set(db.execute(lock, parameters)), repeats + 1
+    return True
+
+
+def lock_query(table: sa.FromClause, row_filter: Test) -> sa.Select[Any]:
+    """Build the statement that locks the matching rows and returns only their number."""
+    locked_rows = sa.select(1).select_from(table).where(row_filter).with_for_update()
+    return sa.select(sa.func.count()).select_from(locked_rows.subquery())
