@@ -90,7 +90,8 @@ def recover(
         check_reason(reason)
     preview = recoveries.preview(selection, **arguments)
     if output.is_table:
-        _print_preview(session, preview, selection.filter.handler)
+        is_starting = reason is not None and not dry_run and preview.has_effect and preview.refusal is None
+        _print_preview(session, preview, selection.filter.handler, is_starting=is_starting)
     if dry_run and preview.refusal is not None:
         backend = session.backend()
         check_change(lambda: backend.recoveries.start(selection, reason=PLACEHOLDER_REASON, seen=preview, **arguments))
@@ -126,7 +127,7 @@ def _question(preview: RecoveryPreview) -> str:
     return f"{' and '.join(actions) or 'recover'}?"
 
 
-def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str | None) -> None:
+def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str | None, *, is_starting: bool) -> None:
     from redrive.recovery.plans import Pacing
 
     output, retry, when = session.out, preview.retry, partial(format_time, now=session.now())
@@ -138,7 +139,8 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
         output.line(verbatim(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}"))
     pace = "" if retry.last_due_at is None else f" at {retry.rate}; the last is due {when(retry.last_due_at)}"
     if retry.count or retry.skipped:
-        output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
+        action = "to retry" if is_starting else "would be retried"
+        output.line(f"{plural(retry.count, 'waiting delivery')} {action} early{pace}", style="bold")
     if retry.count:
         show_tenants(session, retry.tenants)
         show_event_types(session, retry.event_types)
@@ -149,7 +151,9 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
     if preview.breakers and not retry.breakers:
         output.note("an open circuit breaker will send one trial delivery now")
     if preview.replay.groups or preview.replay.left_out:
-        show_preview(session, preview.replay, Pacing(Rate.parse(str(retry.rate))), handler=handler)
+        show_preview(
+            session, preview.replay, Pacing(Rate.parse(str(retry.rate))), handler=handler, is_starting=is_starting
+        )
     if preview.refusal is not None:
         output.warn(f"the recovery would be refused: {preview.refusal}")
         if retry.count:

@@ -224,15 +224,17 @@ def target_text(queue: str | None) -> str:
     return "" if queue is None else f" to queue {queue}"
 
 
-def show_preview(session: CliSession, found: PlanPreview, how: Pacing, *, handler: str | None = None) -> None:
+def show_preview(
+    session: CliSession, found: PlanPreview, how: Pacing, *, handler: str | None = None, is_starting: bool = False
+) -> None:
     """Print a replay preview: the included deliveries, and the reasons for leaving others out.
 
-    ``handler`` is the handler in the selection's filters, if any.
+    ``handler`` is the handler in the selection's filters, if any. Set ``is_starting`` if the command goes on to replay.
     """
     output = session.out
     error_responses = found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)
     has_risk = found.in_doubt > error_responses  # error responses alone get a note instead of a warning
-    _show_selection(session, found, how.rate, handler, has_risk=has_risk)
+    _show_selection(session, found, how.rate, handler, has_risk=has_risk, is_starting=is_starting)
     if found.to is not None and found.selected:
         output.note(
             f"to notice failures, workers import the dead-letter queue of {found.to} during the replay, "
@@ -279,16 +281,17 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing, *, handle
 
 
 def _show_selection(
-    session: CliSession, preview: PlanPreview, rate: Rate, handler: str | None, *, has_risk: bool
+    session: CliSession, preview: PlanPreview, rate: Rate, handler: str | None, *, has_risk: bool, is_starting: bool
 ) -> None:
     """Print what would be replayed in one sentence, followed by a table if there are several groups."""
     groups = [group.as_dict() for group in preview.groups]
     subjects = subject_names(session, groups, preview.destinations, handler)
-    summary = "nothing would be replayed"
+    action = "to replay" if is_starting else "would be replayed"
+    summary = f"nothing {action}"
     if preview.selected:
         duration = format_span(round(preview.selected * 1e6 / rate.per_second))
         summary = (
-            f"{plural(preview.selected, 'delivery')} would be replayed{target_text(preview.to)} "
+            f"{plural(preview.selected, 'delivery')} {action}{target_text(preview.to)} "
             f"at {rate}, which takes {duration}"
         )
     prefix = f"{subjects[preview.groups[0].destination]}: " if len(subjects) == 1 else ""

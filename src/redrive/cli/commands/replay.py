@@ -25,7 +25,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
-from redrive.process.dry_run import describe_change
+from redrive.process.dry_run import current_dry_run, describe_change
 
 
 def register(app: typer.Typer) -> None:
@@ -62,7 +62,8 @@ def replay(
     selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_preview(session, preview, replay_pacing, handler=selected.filter.handler)
+        is_starting = reason is not None and preview.selected > 0 and current_dry_run() is None
+        show_preview(session, preview, replay_pacing, handler=selected.filter.handler, is_starting=is_starting)
         if not deliveries:
             _suggest_retry(session, selected.filter, options)
     if reason is None or not preview.selected:
