@@ -52,6 +52,8 @@ _WORKER_SETTINGS: Final = (
     *_HANDLER_SETTINGS,
 )
 _SERVER_SETTINGS: Final = ("console", "public_url", "portal", "portal_url", "trusted_proxies", "sign_in_link", "probe")
+_MAX_LISTED_HANDLERS = 8
+
 UntilIdle = Annotated[
     bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
 ]
@@ -336,7 +338,10 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
     from redrive.runtime.selection import select_handlers
     from redrive.webhooks.model import count_destinations
 
-    handlers = ", ".join(select_handlers(app))
+    names = list(select_handlers(app))
+    handlers = ", ".join(names)
+    if len(names) > _MAX_LISTED_HANDLERS and session.settings.log_format == "text" and session.out.verbosity < 1:
+        handlers = f"{', '.join(names[:3])} and {len(names) - 3:,} more (-v lists them)"
     settings = app.worker_settings
     destination_count, disabled_count = app.ledger.read_sync(count_destinations)
     destinations_text = plural(destination_count, "destination") + (
