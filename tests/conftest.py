@@ -131,6 +131,14 @@ def dead_letter_log_reset() -> None:
 
 
 @pytest.fixture(autouse=True)
+def default_hints() -> None:
+    """Forget the command of a framework that an earlier test has set up."""
+    from redrive.hints import set_default_program
+
+    set_default_program("redrive")
+
+
+@pytest.fixture(autouse=True)
 def no_hidden_repairs(request: pytest.FixtureRequest) -> Iterator[None]:
     """Fail a test that needed the repair duty, unless it is marked ``repairs``."""
     yield

@@ -36,6 +36,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import ClassVar
 
 
@@ -54,6 +55,8 @@ class RedriveError(Exception):
     code: ClassVar[str] = "error"
     exit_status: ClassVar[int] = 1
     http_status: ClassVar[int] = 500
+    _complete_hint: ClassVar[Callable[[str], str]] = str
+    """Adapts the commands in a traceback's hint to the application's framework. See :mod:`redrive.hints`."""
 
     def __init__(self, message: str, *, param: str | None = None, hint: str | None = None) -> None:
         super().__init__(message)
@@ -61,7 +64,7 @@ class RedriveError(Exception):
         self.param = param
         self.hint = hint
         if hint is not None:
-            self.add_note(f"hint: {hint}")
+            self.add_note(f"hint: {RedriveError._complete_hint(hint)}")
 
     def as_dict(self) -> dict[str, str | float | None]:
         """Return the error in the format used by the REST API and ``-o json``."""

@@ -20,6 +20,7 @@ from redrive.contrib.django.conf import Config, read_config
 from redrive.contrib.django.tenant_schemas import has_tenant_backend
 from redrive.domain.hints import HintBuilder
 from redrive.errors import RedriveError
+from redrive.hints import set_default_program
 from redrive.ledger import opening
 from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.sqlite.connect import wal_defect
@@ -33,6 +34,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
     label = "redrive"
 
     def ready(self) -> None:
+        set_default_program(MANAGE_COMMAND)
         app.locate()
         test_database.default_to_file()
         checks.register(_check_database)

@@ -58,17 +58,24 @@ def _program(ctx: click.Context) -> str:
     return shlex.join([Path(executable).name, *words])
 
 
+def default_program() -> str:
+    """Return the start of suggested commands, with the ``--app`` option of a running command such as ``flask run``."""
+    import_path = _import_path()
+    return shlex.join(["flask", "--app", import_path, "redrive"]) if import_path else FLASK_COMMAND
+
+
 def prepare_child_processes(jobs: Redrive) -> None:
     """Under any Flask command, make a worker's child processes create the Flask application as that command does."""
-    ctx = click.get_current_context(silent=True)
-    info = None if ctx is None else ctx.find_object(ScriptInfo)
-    if info is not None and (import_path := _import_path(info)) is not None:
+    if (import_path := _import_path()) is not None:
         os.environ[APP_VARIABLE] = import_path
         jobs._worker = replace(jobs._worker, solo_app=jobs._worker.solo_app or WORKER_APP)
 
 
-def _import_path(info: ScriptInfo) -> str | None:
-    """Return the ``--app`` value that loads the command's application, or None if its factory cannot be imported."""
+def _import_path() -> str | None:
+    """Return the ``--app`` value that loads the running Flask command's application, or None if there is none."""
+    ctx = click.get_current_context(silent=True)
+    if ctx is None or (info := ctx.find_object(ScriptInfo)) is None:
+        return None
     if (factory := info.create_app) is None:
         return info.app_import_path or ""
     if not (name := getattr(factory, "__qualname__", "")).isidentifier():

@@ -9,9 +9,10 @@ from typing import Any, Final
 from flask import Blueprint, Flask, Request, appcontext_pushed
 
 from redrive.app import Redrive
-from redrive.contrib.flask.command import FLASK_COMMAND, RedriveCommand, prepare_child_processes
+from redrive.contrib.flask.command import FLASK_COMMAND, RedriveCommand, default_program, prepare_child_processes
 from redrive.contrib.flask.migrations import hide_ledger_from_autogenerate, is_ledger_hidden
 from redrive.errors import ConfigError
+from redrive.hints import set_default_program
 from redrive.process.argument_types import require_type
 
 _BIND_HINT: Final = "to choose the ledger yourself, use FlaskRedrive(jobs, bind=False)"
@@ -44,6 +45,7 @@ class FlaskRedrive:
         Raises:
             ConfigError: Flask-SQLAlchemy is configured but not yet set up, or its database cannot hold the ledger.
         """
+        set_default_program(default_program())
         if self._should_bind:
             self._bind(app)
         self.jobs._flask_app = app
