@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
+from redrive.domain.outcome import ExceptionText
 from redrive.errors import RedriveError
 from redrive.process.running_job import running_job
 
@@ -27,6 +28,12 @@ class AttemptLogContext(NamedTuple):
     attempt: int
 
 
+FAILURE_LOGGER: Final = "redrive.jobs.failures"
+IS_SUPERSEDED: Final = "_redrive_is_superseded"
+"""The attribute of a record that a text log omits, because the failure's line has the same facts."""
+EXCEPTION_TEXT: Final[ContextVar[ExceptionText | None]] = ContextVar("redrive_exception_text", default=None)
+"""The exception of the failure being logged. It is not on the record, whose attributes a formatter may serialize."""
+_FAILED_DELIVERY: Final = ContextVar("redrive_failed_delivery", default="-")
 _CURRENT_ATTEMPT: Final[ContextVar[AttemptLogContext | None]] = ContextVar("redrive_attempt", default=None)
 _DELIVERY_ID_PATTERN: Final = re.compile(r"\bdlv_[0-9a-z]{26}\b")
 _MAX_FRAMES: Final = 10
@@ -47,12 +54,25 @@ def set_log_context(lease: Lease) -> None:
     )
 
 
+def set_failure_context(lease: Lease, exception: ExceptionText | None) -> None:
+    """Set the log context for a failure's line, which is logged after its job has ended."""
+    set_log_context(lease)
+    EXCEPTION_TEXT.set(exception)
+    _FAILED_DELIVERY.set(to_text("dlv", lease.delivery_id))
+
+
+def may_suggest_commands(record: logging.LogRecord) -> bool:
+    """Return whether the commands in a record are redrive's own. Records of attempts and jobs quote user data."""
+    name = record.name
+    return name.startswith("redrive.") and name not in ("redrive.worker.attempts", "redrive.jobs", FAILURE_LOGGER)
+
+
 class ContextFilter(logging.Filter):
     """A handler filter that provides ``%(delivery_id)s`` for custom log formats. Its value is ``-`` outside a job."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Add the attribute and accept the record."""
-        record.delivery_id = "-" if (job := running_job()) is None else job.delivery_id
+        record.delivery_id = _FAILED_DELIVERY.get() if (job := running_job()) is None else job.delivery_id
         return True
 
 

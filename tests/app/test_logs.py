@@ -184,7 +184,8 @@ def test_secrets_and_payloads_do_not_leak_into_any_output(shop: Path, monkeypatc
     logged = json_lines(worker_run.err)
     assert {line.get("error") for line in logged} >= {"ValueError", "KeyError"}
     assert [text for text in (worker_run.out, worker_run.err, *outputs) if PLANTED in text] == []
-    leak_sources = {line.partition(":")[0].strip() for line in plain.splitlines() if PLANTED in line}
+    leaks = (line.partition(PLANTED)[0] for line in plain.splitlines() if PLANTED in line)
+    leak_sources = {leak.rpartition(" raised ")[2].partition(":")[0].strip() for leak in leaks}
     assert leak_sources == {"ValueError", "KeyError"}, (
         "the plain log has what the shop's own exceptions say, and no more"
     )

@@ -200,12 +200,13 @@ def test_dead_lettered_job_explanation_names_the_handler_only_if_the_job_was_att
 @pytest.mark.full
 def test_redrive_up_command_logs_failed_attempts_unless_output_is_quiet_or_json(folder: Path) -> None:
     (folder / "shop.py").write_text(APP)
-    (folder / "redrive.toml").write_text('app = "shop:app"\n')
+    (folder / "redrive.toml").write_text('app = "shop:app"\nledger = "sqlite:///redrive.db"\n')
     for key in ("a", "b"):
         call("enqueue", "work", "1", "--key", key, cwd=folder)
     failing = call("enqueue", "work", '"retry"', "--key", "c", "-o", "json", cwd=folder).json["delivery"]
     result = call("up", "--until-idle", cwd=folder)
-    messages = [line.partition("Z ")[2] for line in result.err.splitlines()[1:-1]]
+    messages = [line.partition("Z ")[2].partition(" (")[0] for line in result.err.splitlines()[1:-1]]
+    assert result.err.count("(handler work, tenant default, max_attempts 3), retry in") == 2
     assert messages == [
         *(f"{failing}: attempt {number} ended retryable: retry_requested" for number in (1, 2)),
         f"WARNING redrive.dead: {failing} is a dead letter: handler work, attempts_exhausted, last retry_requested",

@@ -6,7 +6,6 @@ import contextlib
 import enum
 import json
 import logging
-import re
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,6 +16,8 @@ from rich.table import Table
 from rich.text import Text
 
 from redrive.domain.hints import HintBuilder, find_commands
+from redrive.domain.text import escape_controls as escape_controls
+from redrive.domain.text import indent_escaped
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
 from redrive.ledger.times import format_ago as format_ago
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from redrive.ledger.records import Count
     from redrive.logs import JsonFormatter
 
-_UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _ATTEMPT_LOGGER: Final = "redrive.worker.attempts"
 _STYLES: Final = {
     "delivered": ("●", "green"),
@@ -91,11 +91,6 @@ class NotConfirmed(RedriveError):
     exit_status = 3
 
 
-def escape_controls(text: object) -> str:
-    """Escape control characters and bidirectional overrides, so that untrusted text is safe on a terminal."""
-    return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
-
-
 def verbatim(text: str, style: str = "") -> Text:
     """Mark a line or field as user data, so that anything in it that resembles a command is printed unchanged."""
     return Text(escape_controls(text), style=style)
@@ -123,7 +118,7 @@ class TextFormatter(logging.Formatter):
 
     def formatException(self, ei: Any) -> str:  # noqa: N802
         """Escape and indent the traceback, so that none of its lines looks like a log record."""
-        return "\n".join(f"  {escape_controls(line)}" for line in super().formatException(ei).split("\n"))
+        return indent_escaped(super().formatException(ei))
 
 
 class Output:
@@ -162,8 +157,10 @@ class Output:
         return _CommandText(self.complete_commands(cell)) if isinstance(cell, str) and find_commands(cell) else cell
 
     def _complete_record(self, record: logging.LogRecord) -> bool:
-        """Complete the commands in one of redrive's own log records. Records of attempts and jobs quote user data."""
-        if record.name.startswith("redrive.") and record.name not in (_ATTEMPT_LOGGER, "redrive.jobs"):
+        """Complete the commands in one of redrive's own log records."""
+        from redrive.logs import may_suggest_commands
+
+        if may_suggest_commands(record):
             with contextlib.suppress(Exception):  # the handler reports a record that cannot be formatted
                 message = self._json_formatter.message_of(record) if self._json_formatter else record.getMessage()
                 if (completed := self.complete_commands(message)) != message:
@@ -354,7 +351,9 @@ class Output:
         if not self.is_table and self.verbosity < 1:
             level = logging.CRITICAL
         log = logging.getLogger("redrive")
-        log.handlers[:] = [self.log_handler()]
+        # Django and Flask configure logging before a command starts. Keep their handlers for files and services.
+        kept = [handler for handler in log.handlers if type(handler) is not logging.StreamHandler]
+        log.handlers[:] = [self.log_handler(), *kept]
         log.setLevel(level)
         log.propagate = False
 

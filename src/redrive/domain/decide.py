@@ -10,7 +10,14 @@ import enum
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.delivery import AFTER_SUCCESS, DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
+from redrive.domain.delivery import (
+    AFTER_SUCCESS,
+    DeadLetterCause,
+    DeliverySnapshot,
+    Disposition,
+    FailureReceipt,
+    HoldReason,
+)
 from redrive.domain.effect import may_have_taken_effect
 from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
@@ -69,6 +76,12 @@ class Decision:
     hold: HoldReason = HoldReason.NONE
     ambiguous: bool = False
     flags: Flag = Flag.NONE
+
+    def copy_to(self, receipt: FailureReceipt | None) -> None:
+        """Fill in a failure's receipt, if it has one."""
+        if receipt is not None:
+            receipt.disposition, receipt.delay_us, receipt.cause = self.disposition, self.delay_us, self.cause
+            receipt.is_counted = not self.flags._value_ & _TOLD_TO_WAIT
 
 
 def decide(

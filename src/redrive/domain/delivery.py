@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from itertools import repeat
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -278,6 +279,20 @@ class PublishResult(NamedTuple):
     """Whether a new event got no delivery because its type has been used only for jobs."""
 
 
+@dataclass(slots=True)
+class FailureReceipt:
+    """Carries the ledger's decision about a failed attempt back to the worker's log."""
+
+    has_line: bool
+    """Whether the worker logs a warning for the failure."""
+    status: CompletionStatus | None = None
+    """The ledger's latest response. The values below have been committed only if it is ``APPLIED``."""
+    disposition: Disposition = Disposition.LEASED
+    delay_us: int = 0
+    cause: DeadLetterCause | None = None
+    is_counted: bool = True
+
+
 class AttemptCompletion(NamedTuple):
     """The result of an attempt, to be recorded in the ledger.
 
@@ -300,9 +315,17 @@ class AttemptCompletion(NamedTuple):
     """Used only for logging."""
     lease: Lease | None = None
     """Lets the ledger record a failure without reading the delivery first."""
+    receipt: FailureReceipt | None = None
+
+    @property
+    def has_failure_line(self) -> bool:
+        """Whether the worker logs a warning with this outcome and the ledger's decision."""
+        return self.receipt is not None and self.receipt.has_line
 
     @classmethod
-    def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> AttemptCompletion:
+    def of(
+        cls, lease: Lease, outcome: Outcome, u: float, duration_us: int, receipt: FailureReceipt | None = None
+    ) -> AttemptCompletion:
         """Build the result of the attempt made under ``lease``.
 
         ``u`` is a random number in [0, 1) for retry jitter. ``fence`` is the fencing token, which identifies the lease.
@@ -323,6 +346,7 @@ class AttemptCompletion(NamedTuple):
                 0,  # min_delay_us
                 lease.delivery_id,
                 lease,
+                receipt,
             ),
         )
 

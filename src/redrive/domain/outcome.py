@@ -7,8 +7,8 @@ or an exception message.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, replace
-from typing import Final
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
 
 from redrive.domain.results import EncodedResult
 from redrive.domain.units import SECOND
@@ -170,6 +170,15 @@ class Flag(enum.IntFlag):
     """The handler does not retry failures, so this one forfeits the remaining attempts."""
 
 
+class ExceptionText(NamedTuple):
+    """An exception as text logs show it. It may quote a payload, so it is never stored or logged as JSON."""
+
+    message: str
+    traceback: str = ""
+    stack: str = ""
+    """A value that is equal for tracebacks that differ only in their messages."""
+
+
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """The result of one attempt.
@@ -202,6 +211,8 @@ class Outcome:
     """The exception's frames, encoded by :func:`redrive.domain.stack.encode_stack`."""
     is_outage: bool = False
     """Whether a service that reports its jobs' outcomes was unavailable, as during a deploy."""
+    exception_text: ExceptionText | None = field(default=None, repr=False, compare=False)
+    """The details that a text log adds to the failure's line."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

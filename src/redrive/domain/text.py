@@ -16,6 +16,7 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 
+_UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _MAX_NAMES: Final = 10
 
 
@@ -29,6 +30,16 @@ def as_utf8(data: bytes) -> bytes:
             except UnicodeError:
                 return data
     return data
+
+
+def escape_controls(text: object) -> str:
+    """Escape control characters and bidirectional overrides, so that untrusted text is safe on a terminal."""
+    return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
+
+
+def indent_escaped(text: str) -> str:
+    """Escape and indent each line, so that none looks like a log record."""
+    return "\n".join(f"  {escape_controls(line)}" for line in text.split("\n"))
 
 
 def plural(count: int, noun: str) -> str:

@@ -14,9 +14,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, Outcome, OutcomeKind
+from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, ExceptionText, Outcome, OutcomeKind
 from redrive.domain.ports import Handler, LeaseGuard
 from redrive.errors import ConfigError
+from redrive.logs import IS_SUPERSEDED
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
 from redrive.runtime.isolation import IDLE_TIMEOUT_S, IMPORTABLE_APP_HINT, START_TIMEOUT_S, build_launch, locate_app
@@ -38,6 +39,7 @@ CANCEL_GRACE_S: Final = 1.0
 """Seconds that a cancelled job gets to stop by itself before its process is killed."""
 _CANCELLED: Final = replace(_CRASHED, error="Cancelled", message="the job was cancelled, and its process was killed")
 """The job may have had an effect. The ledger ends it as cancelled because of the cancellation request."""
+_SUPERSEDED: Final = {IS_SUPERSEDED: True}
 _log = logging.getLogger("redrive.jobs")
 
 
@@ -185,12 +187,17 @@ class _IsolatedHandler:
             if cancellation.expired():
                 _log.info("%s: handler %s was cancelled, and its process was killed", context.delivery_id, self.name)
                 return _CANCELLED
-            _log.warning("%s: handler %s timed out, and its process was killed", context.delivery_id, self.name)
-            return TIMED_OUT
+            _log.warning(
+                "%s: handler %s timed out, and its process was killed",
+                context.delivery_id,
+                self.name,
+                extra=_SUPERSEDED,
+            )
+            return replace(TIMED_OUT, exception_text=ExceptionText("its process was killed"))
         except ConnectionError:
             message = f"the job's process exited with {await self._pool.stop(process)}"
-            _log.warning("%s: handler %s crashed: %s", context.delivery_id, self.name, message)
-            return replace(_CRASHED, message=message)
+            _log.warning("%s: handler %s crashed: %s", context.delivery_id, self.name, message, extra=_SUPERSEDED)
+            return replace(_CRASHED, message=message, exception_text=ExceptionText(message))
         except BaseException:
             self._pool.stop(process)
             raise

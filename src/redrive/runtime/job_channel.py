@@ -10,7 +10,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.outcome import Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
 from redrive.process import fork
 
@@ -59,7 +59,10 @@ class JobChannel:
     async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:
         """Report an attempt's outcome to the worker, with the child's resident memory if it has a limit."""
         # During an upgrade in place, the worker may be an older release, which rejects unknown fields.
-        await self.send(asdict(outcome) | ({"memory_bytes": memory_bytes} if memory_bytes else {}))
+        fields = asdict(outcome)
+        if outcome.exception_text is None:
+            del fields["exception_text"]
+        await self.send(fields | ({"memory_bytes": memory_bytes} if memory_bytes else {}))
 
     async def receive_outcome(self) -> Outcome:
         """Wait for the running attempt's outcome."""
@@ -70,5 +73,6 @@ class JobChannel:
             category=Category(fields["category"]),
             flags=Flag(fields["flags"]),
             result=fields["result"] and EncodedResult(**fields["result"]),
+            exception_text=ExceptionText(*fields["exception_text"]) if "exception_text" in fields else None,
         )
         return Outcome(**fields)

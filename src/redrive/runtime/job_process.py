@@ -34,6 +34,7 @@ from redrive.runtime.job_channel import JobChannel
 from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
+from redrive.worker.text_log import has_text_log
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
 _SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"
 _WORKER_NAME: Final = "_REDRIVE_JOB_WORKER"
+_HAS_TEXT_LOG: Final = "_REDRIVE_JOB_TEXT_LOG"
 _KILLER_TIMEOUT_S: Final = 5.0
 """Seconds to wait for the group killer before killing the group directly."""
 
@@ -88,6 +90,7 @@ class JobProcess:
                         _CHANNEL_FD: str(channel.fileno()),
                         _SAMPLES_FD: str(samples.fileno()),
                         _WORKER_NAME: worker_name or "",
+                        _HAS_TEXT_LOG: "1" if has_text_log() else "",
                     },
                     stdin=subprocess.DEVNULL,
                     process_group=self._killer.pid,
@@ -168,6 +171,9 @@ async def serve(
     channel, loop_thread = JobChannel(sock), ThreadHandle()
     running: dict[LeaseKey, Sampler] = {}
     worker_name = os.environ.pop(_WORKER_NAME, None) or None
+    worker_has_text_log = bool(os.environ.pop(_HAS_TEXT_LOG, None))
+    for job in jobs.values():
+        job.has_text_log = lambda: worker_has_text_log
     if samples is None and (fd := os.environ.pop(_SAMPLES_FD, None)):  # an older worker passes none
         samples = socket.socket(fileno=int(fd))
     if samples is not None:

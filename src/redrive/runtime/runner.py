@@ -56,6 +56,7 @@ from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_routes import PoolRoutes
 from redrive.worker.registration import run_unless_stopped
 from redrive.worker.siblings import Siblings
+from redrive.worker.text_log import shorten_text_logs
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -169,6 +170,7 @@ async def work(
     """
     import_deferred_modules()
     enable_logs()
+    shorten_text_logs()
     select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
@@ -179,6 +181,7 @@ async def work(
         await stack.enter_async_context(hooks.running(stop))
         if stop.is_set():
             return None  # the start hooks may not have finished
+        shorten_text_logs()  # a start hook may have configured logging
         if solo is None:
             worker = await _work(app, hooks, stop, until_idle, linger_s if burst else None, solo_command, reporter)
         elif (channel := inherited_channel()) is not None:

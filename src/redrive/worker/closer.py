@@ -14,8 +14,11 @@ from redrive.domain.delivery import AttemptCompletion, CompletionStatus, LeaseKe
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
 from redrive.domain.ports import RowRejected, WorkLedger
+from redrive.domain.text import escape_controls
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt, LedgerError
+from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
+from redrive.worker.failure_log import log_failure, next_step
 from redrive.worker.failures import FailureStreak
 
 MAX_BATCH: Final = 1000
@@ -31,6 +34,7 @@ _MAX_LOG_LINES: Final = 20
 _ROW_ERRORS: Final = (RowRejected, InvalidInput, Conflict, ValueError, TypeError, LookupError, ArithmeticError)
 """The errors that an outcome's own values or records cause. Only these justify discarding it, which repeats its job."""
 _outcome_kind: Final = attrgetter("outcome.kind")
+_receipt: Final = attrgetter("receipt")
 _log = logging.getLogger("redrive.worker")
 _attempt_log = logging.getLogger("redrive.worker.attempts")
 """INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
@@ -136,6 +140,7 @@ class OutcomeWriter:
         try:
             await self._run()
         finally:
+            self._log_unrecorded()
             if self._outcome_counts:
                 _attempt_log.info("%s", _summary(self._outcome_counts))
 
@@ -150,6 +155,7 @@ class OutcomeWriter:
                 if self.healthy:
                     _log.error("outcomes cannot be stored, claiming stops until they can: %s", exc)
                 self.healthy = False
+                self._log_unrecorded()
                 # Add jitter so that workers do not all retry at once.
                 await self._pause(delay_s * (0.5 + self._random()))
                 delay_s = min(delay_s * 2, _RETRY_LAST_S)
@@ -211,26 +217,19 @@ class OutcomeWriter:
         self._pending += postponed
         self._wake.set()
 
+    def _log_unrecorded(self) -> None:
+        """Log the queued failures without a decision, so that an outage or a shutdown does not hide them."""
+        for completion in self._pending:
+            if completion.receipt is not None and completion.receipt.status is None:
+                log_failure(completion, CompletionStatus.LATER)
+
     def _count_and_log(self, batch: list[AttemptCompletion]) -> None:
         self._outcome_counts.update(map(_outcome_kind, batch))
         notable = [
             completion for completion in batch if completion.attempt > 1 or completion.outcome.kind not in SUCCESS
         ]
         for completion in notable[:_MAX_LOG_LINES]:
-            detail = (
-                completion.outcome.category
-                if completion.outcome.status is None
-                else f"{completion.outcome.category}, {completion.outcome.status}"
-            )
-            generation_text = f" of generation {completion.generation}" if completion.generation else ""
-            _attempt_log.info(
-                "%s: attempt %d%s ended %s: %s",
-                _delivery_name(completion),
-                completion.attempt,
-                generation_text,
-                completion.outcome.kind,
-                detail,
-            )
+            _log_attempt(completion)
         if len(notable) > _MAX_LOG_LINES:
             _attempt_log.info("and %d more retries or unsuccessful attempts", len(notable) - _MAX_LOG_LINES)
 
@@ -250,6 +249,7 @@ class OutcomeWriter:
         try:
             return not await self._record([completion])
         except _ROW_ERRORS:
+            log_failure(completion, CompletionStatus.MISSING)
             _log.exception(
                 "%s: the outcome cannot be stored; its lease will expire and be reaped", _delivery_name(completion)
             )
@@ -258,10 +258,14 @@ class OutcomeWriter:
             if _affects_whole_ledger(exc):
                 raise
             self._unexplained_failures.record_failure(exc)
+            log_failure(completion, CompletionStatus.LATER)
             return False
 
     async def _record(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         results = await self._ledger.close_attempts(self.worker, batch)
+        if any(map(_receipt, batch)):
+            for completion, status in zip(batch, results, strict=True):
+                log_failure(completion, status)
         if results.count(CompletionStatus.APPLIED) == len(batch):
             return []
         for completion, status in zip(batch, results, strict=True):
@@ -276,6 +280,25 @@ class OutcomeWriter:
         return [
             completion for completion, status in zip(batch, results, strict=True) if status is CompletionStatus.LATER
         ]
+
+
+def _log_attempt(completion: AttemptCompletion) -> None:
+    outcome, lease = completion.outcome, completion.lease
+    detail = outcome.category if outcome.status is None else f"{outcome.category}, {outcome.status}"
+    if completion.receipt is not None and lease is not None:
+        detail += escape_controls(
+            f" (handler {lease.handler}, tenant {lease.tenant}, max_attempts {lease.max_attempts})"
+        )
+        detail += f", {next_step(completion.receipt)}"
+    _attempt_log.info(
+        "%s: attempt %d%s ended %s: %s",
+        _delivery_name(completion),
+        completion.attempt,
+        f" of generation {completion.generation}" if completion.generation else "",
+        outcome.kind,
+        detail,
+        extra={IS_SUPERSEDED: completion.has_failure_line},
+    )
 
 
 def _delivery_name(completion: AttemptCompletion) -> str:

@@ -27,6 +27,7 @@ from redrive.domain.outcome import (
     SUCCESS,
     THROTTLED,
     Category,
+    ExceptionText,
     Flag,
     Outcome,
     OutcomeKind,
@@ -38,6 +39,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
+from redrive.logs import IS_SUPERSEDED
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
@@ -64,6 +66,7 @@ from redrive.worker.outcomes import (
     signal_for,
 )
 from redrive.worker.stack_capture import capture, task_package
+from redrive.worker.text_log import describe_exception, has_text_log
 from redrive.worker.threads import Threads
 
 T = TypeVar("T")
@@ -147,6 +150,8 @@ class JobHandler:
         self.timeout_s = timeout_s
         self.enforces_timeouts = True
         """False in a child process, whose worker enforces them."""
+        self.has_text_log: Callable[[], bool] = has_text_log
+        """Returns whether the process that records the outcome prints the exception with the failure's line."""
         self.pool = pool
         self.priority = priority
         self._retry_on = retry_on
@@ -415,21 +420,25 @@ class JobHandler:
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
         if timed_out:
-            return self._passing_on(context, exc, replace(TIMED_OUT, stack=capture(exc, self._package)[1]))
-        signal = exc
+            stack = capture(exc, self._package)[1]
+            text = describe_exception(exc) if stack and self.has_text_log() else None
+            return self._passing_on(context, exc, replace(TIMED_OUT, stack=stack, exception_text=text))
+        signal, text = exc, None
         if not isinstance(exc, SIGNALS):
             retry_on = options_of(context._lease.options).retry_on
             retry_on = self._retry_on if retry_on is None else retry_on
             signal = signal_for(exc, self._outcomes, retry_on)
             if signal is exc:
-                self._log_failure(logging.WARNING, context, "raised", exc)
+                text = self._log_exception(context, "raised", exc)
             elif signal is NOT_RETRIED:
-                self._log_failure(logging.WARNING, context, "raised an exception that retry_on does not list", exc)
+                text = self._log_exception(context, "raised an exception that retry_on does not list", exc)
+                text = text and text._replace(message=f"{text.message} (not listed in retry_on)".lstrip())
         elif isinstance(exc, Permanent) and exc.reason:
-            self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}")
+            text = ExceptionText(f"gave up: {exc.reason}") if self.has_text_log() else None
+            self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}", is_superseded=text is not None)
         is_interrupted = self.is_interrupted(context, exc)
         outcome = self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
-        return self._passing_on(context, exc, outcome)
+        return self._passing_on(context, exc, outcome if text is None else replace(outcome, exception_text=text))
 
     def _passing_on(self, context: Context, exc: BaseException, outcome: Outcome) -> Outcome:
         """Return ``outcome``, after passing ``exc`` to :attr:`on_final_error` if it seems to end the job."""
@@ -466,11 +475,32 @@ class JobHandler:
             return self._package
         return task_package((frame for frame, _ in traceback.walk_tb(exc.__traceback__)), self._package)
 
-    def _log_failure(self, level: int, context: Context, message: str, exc: BaseException | None = None) -> None:
+    def _log_exception(self, context: Context, message: str, exc: BaseException) -> ExceptionText | None:
+        """Log an exception for JSON logs and error trackers, and return the text for the failure's line, if needed.
+
+        The exception itself is not kept for that line, because its frames may hold a lock on the ledger.
+        """
+        is_reported = not getattr(context._guard, "interrupted", False)
+        text = describe_exception(exc) if is_reported and self.has_text_log() else None
+        self._log_failure(logging.WARNING, context, message, exc, is_superseded=text is not None)
+        if text is not None and is_pool_timeout(exc):
+            return text._replace(message=f"{text.message}; {POOL_TIMEOUT_ADVICE}")
+        return text
+
+    def _log_failure(
+        self,
+        level: int,
+        context: Context,
+        message: str,
+        exc: BaseException | None = None,
+        *,
+        is_superseded: bool = False,
+    ) -> None:
         if _log.isEnabledFor(level):
             if exc is not None and is_pool_timeout(exc):
                 message = f"{message}; {POOL_TIMEOUT_ADVICE}"
-            _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, message, exc_info=exc)
+            extra = {IS_SUPERSEDED: is_superseded}
+            _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, message, exc_info=exc, extra=extra)
 
     async def _run_confirm(
         self, confirm: ConfirmFunction, context: Context, payload: Any, guard: LeaseGuard

@@ -28,6 +28,7 @@ from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account, BlockedDestinations
+from redrive.worker.failure_log import receipt_for
 from redrive.worker.outcomes import HANDLER_FAILED, error_name
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts, running_s
@@ -342,13 +343,14 @@ class Slots:
         self.statistics.record_attempt(lease, outcome, duration_us)
         if outcome.flags._value_ & _CLOSED_IN_HANDLER:  # the raw value avoids slow Flag operations
             return  # the handler has already recorded the outcome
-        jitter = 0.0
+        jitter, receipt = 0.0, None
         if outcome.kind not in SUCCESS:
             self.failures += 1
             if self._blocks.record_outcome(lease, outcome):
                 self._throttle(entry)
             jitter = self._random()
-        self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us))
+            receipt = receipt_for(lease, outcome)
+        self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us, receipt))
 
     def _throttle(self, throttled_entry: RunningAttempt) -> None:
         """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt.

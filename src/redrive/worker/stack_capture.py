@@ -53,10 +53,19 @@ def task_package(frames: Iterable[FrameType], package: str) -> str:
     """Return ``package`` or, for a built-in handler such as that of a Django queue, the package that it has called."""
     if package == "redrive":
         for frame in frames:
-            name = str(frame.f_globals.get("__name__")).partition(".")[0]
-            if name not in ("redrive", "django", "asgiref") and name not in sys.stdlib_module_names:
-                return name
+            if not is_framework_frame(frame):
+                return _top_package(frame)
     return package
+
+
+def is_framework_frame(frame: FrameType) -> bool:
+    """Return whether a frame is in one of the packages through which a worker calls a task."""
+    name = _top_package(frame)
+    return name in ("redrive", "django", "asgiref") or name in sys.stdlib_module_names
+
+
+def _top_package(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
 def _related_exceptions(exc: BaseException) -> _Chain:

@@ -1,5 +1,6 @@
 """The Flask extension chooses the ledger, gives jobs their contexts and hides the ledger from Flask-Migrate."""
 
+import io
 import json
 import logging.config
 
@@ -7,9 +8,9 @@ import flask_migrate
 import pytest
 from flask import Flask, current_app, g, has_app_context
 
-from redrive import Permanent, Redrive
+from redrive import Permanent, Redrive, WorkerSettings
 from redrive.contrib.flask import FlaskRedrive
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, RedriveError
 from redrive.testing import Sandbox
 
 pytestmark = pytest.mark.slow
@@ -84,6 +85,22 @@ def test_cli_runner_reaches_each_application_and_keeps_exit_codes(shop):
     assert runner.invoke(args="redrive status --unknown").exit_code == 2
     assert "replay" in runner.invoke(args="redrive --help").stdout
     assert shop.jobs.path == "library"
+
+
+def test_tracebacks_and_logs_outside_the_cli_suggest_the_flask_command(shop):
+    app = shop.create_app()
+    app.testing = True
+    for call in (
+        lambda: app.test_client().post("/customers", data={"email": "ada"}),
+        lambda: shop.jobs.run(burst=True),
+    ):
+        with pytest.raises(RedriveError, match="flask redrive init"):
+            call()
+    shop.jobs.init()
+    logging.getLogger("redrive").addHandler(logging.StreamHandler(log := io.StringIO()))
+    shop.jobs.worker_settings = WorkerSettings(max_jobs=10)
+    shop.jobs.run(burst=True)
+    assert "run: flask redrive worker" in log.getvalue()
 
 
 @pytest.fixture

@@ -273,6 +273,7 @@ def _apply_decision(
 
     A deferred attempt is recorded as a transition instead. A delivery that has finally failed gets a dead letter.
     """
+    decision.copy_to(completion.receipt)
     counts_as_attempt = decision.entry is EntryKind.ATTEMPT
     is_waiting = decision.disposition is Disposition.WAITING
     # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
@@ -332,6 +333,7 @@ def _apply_decision(
             decision.category,
             decision.ambiguous,
             completion.outcome.error,
+            has_failure_line=completion.has_failure_line,
         )
     elif decision.disposition is Disposition.CANCELLED:
         record_transition(tx, now, completion.seq, "cancelled", row.generation, completion.fence, decision.category)
@@ -358,6 +360,7 @@ def insert_dead_letter(
     error: str | None = None,
     *,
     failed_at: int | None = None,
+    has_failure_line: bool = False,
 ) -> None:
     """Insert a dead letter for the current generation, and log and announce it after the commit.
 
@@ -388,7 +391,9 @@ def insert_dead_letter(
     if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
     last_result = category if error is None else f"{category} ({error})"
-    tx.after_commit.append(partial(DEAD_LETTER_LOGGER.log, delivery_id, row.handler, cause, last_result))
+    tx.after_commit.append(
+        partial(DEAD_LETTER_LOGGER.log, delivery_id, row.handler, cause, last_result, has_failure_line)
+    )
     tx.after_commit.append(partial(notify_subscribers, DeadLetterRef(delivery_id, row.generation, now)))
 
 

@@ -8,6 +8,7 @@ import time
 from typing import Final
 
 from redrive.domain.identity import to_text
+from redrive.logs import IS_SUPERSEDED
 
 MAX_LINES_PER_MINUTE: Final = 100
 """Maximum log lines per minute, so that an outage does not flood the log."""
@@ -26,7 +27,7 @@ class DeadLetterLogger:
         self._count = 0
         """The number of dead letters in that window, whether logged or not."""
 
-    def log(self, delivery_id: bytes, handler: str, cause: str, last: str) -> None:
+    def log(self, delivery_id: bytes, handler: str, cause: str, last: str, has_failure_line: bool = False) -> None:
         """Log a new dead letter. Call this after it is committed."""
         with self._lock:
             if time.monotonic() - self._since >= 60:
@@ -35,7 +36,8 @@ class DeadLetterLogger:
             count = self._count
         if count <= MAX_LINES_PER_MINUTE:
             delivery = to_text("dlv", delivery_id)
-            _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last)
+            extra = {IS_SUPERSEDED: has_failure_line}
+            _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last, extra=extra)
         elif count == MAX_LINES_PER_MINUTE + 1:
             _log.warning(
                 "more than %d dead letters in a minute; for totals, run: redrive dead count", MAX_LINES_PER_MINUTE

@@ -83,6 +83,7 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
             lease.policy_version,
             outcome.stack,
         )
+        decision.copy_to(completion.receipt)  # close_one replaces it if the statement skips the delivery
         groups[batch_key].append((completion, decision.delay_us))
     return {FailureBatchKey._make(batch_key): members for batch_key, members in groups.items()}
 
@@ -95,5 +96,7 @@ def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: 
         assert completion.lease is not None
         category, error = completion.outcome.category, completion.outcome.error
         last_result = category if error is None else f"{category} ({error})"
-        DEAD_LETTER_LOGGER.log(completion.delivery_id, completion.lease.handler, cause, last_result)
+        DEAD_LETTER_LOGGER.log(
+            completion.delivery_id, completion.lease.handler, cause, last_result, completion.has_failure_line
+        )
     announce_all(DeadLetterRef(completion.delivery_id, completion.generation, now) for completion in closings)

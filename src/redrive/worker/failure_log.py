@@ -1,0 +1,88 @@
+"""The log line of a failed attempt, which is written once the ledger has decided what happens next."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import logging
+from typing import Final
+
+from redrive import logs
+from redrive.domain.delivery import (
+    AttemptCompletion,
+    CompletionStatus,
+    DeadLetterCause,
+    Disposition,
+    FailureReceipt,
+    Lease,
+)
+from redrive.domain.handlers import is_http_job, runs_user_code
+from redrive.domain.identity import to_text
+from redrive.domain.outcome import UNCHARGED, Category, Flag, Outcome
+from redrive.domain.text import escape_controls
+from redrive.ledger.times import format_span
+
+_UNDECIDED: Final = {
+    CompletionStatus.LATER: "not recorded yet",
+    CompletionStatus.ALREADY: "already recorded",
+    CompletionStatus.EVIDENCE: "reported after its lease had ended",
+}
+_log = logging.getLogger(logs.FAILURE_LOGGER)
+
+
+def receipt_for(lease: Lease, outcome: Outcome) -> FailureReceipt | None:
+    """Return an empty receipt for a failure, unless it never started. Webhooks and requested retries get no line."""
+    if outcome.kind in UNCHARGED:
+        return None
+    is_job = runs_user_code(lease.handler) or is_http_job(lease.handler)
+    is_requested = outcome.category is Category.RETRY_REQUESTED and outcome.error is None
+    is_routine = not is_job or is_requested or outcome.flags._value_ & Flag.TOLD_TO_WAIT._value_
+    has_line = not is_routine or outcome.exception_text is not None
+    return FailureReceipt(has_line=has_line and _log.isEnabledFor(logging.WARNING))
+
+
+def log_failure(completion: AttemptCompletion, status: CompletionStatus) -> None:
+    """Note the ledger's response to a failure, and log the failure's line unless the response is unchanged."""
+    receipt = completion.receipt
+    if receipt is not None and receipt.status is not status:
+        receipt.status = status
+        if receipt.has_line:
+            with contextlib.suppress(Exception):  # an application's log filter must not stop the recording of outcomes
+                contextvars.copy_context().run(_log_line, completion, receipt)
+
+
+def _log_line(completion: AttemptCompletion, receipt: FailureReceipt) -> None:
+    lease, outcome = completion.lease, completion.outcome
+    assert lease is not None
+    logs.set_failure_context(lease, outcome.exception_text)
+    _log.warning(
+        "%s: %s failed for tenant %s on attempt %d of %d%s, %s; %s",
+        to_text("dlv", lease.delivery_id),
+        escape_controls(lease.handler),
+        escape_controls(lease.tenant),
+        lease.attempt,
+        lease.attempt if outcome.flags & Flag.FINAL else lease.max_attempts,
+        f" in replay {lease.generation}" if lease.generation else "",
+        next_step(receipt),
+        escape_controls(_cause(outcome)),
+    )
+
+
+def next_step(receipt: FailureReceipt) -> str:
+    """Describe what the ledger has done with a failed delivery, such as ``retry in 5 s``."""
+    if receipt.status is not CompletionStatus.APPLIED:
+        return _UNDECIDED.get(receipt.status or CompletionStatus.LATER, "not recorded")
+    if receipt.disposition is Disposition.WAITING:
+        refund = "" if receipt.is_counted else " (this attempt does not count)"
+        return f"retry in {format_span(receipt.delay_us)}{refund}"
+    if receipt.cause is DeadLetterCause.AMBIGUOUS:
+        return "held as a dead letter because it may have taken effect"
+    return receipt.disposition.label if receipt.cause is None else f"now a dead letter ({receipt.cause})"
+
+
+def _cause(outcome: Outcome) -> str:
+    """Name the exception or category, without the exception's message."""
+    name = "timed out" if outcome.category is Category.HANDLER_TIMEOUT else outcome.error or outcome.category
+    verb = "raised" if outcome.error else "reported"
+    status = "" if outcome.status is None else f" (HTTP {outcome.status})"
+    return f"{outcome.location} {verb} {name}{status}" if outcome.location else f"{name}{status}"
