@@ -92,7 +92,10 @@ def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_fil
 
 def test_upgrade_guide_migrates_a_ledger_of_the_previous_release(reader: Walkthrough) -> None:
     with closing(sqlite3.connect("redrive.db")) as ledger:
-        ledger.executescript((ROOT / "tests/compatibility/0.7.0/sqlite.sql").read_text("utf-8"))
+        ledger.executescript((ROOT / "tests/compatibility/0.8.0/sqlite.sql").read_text("utf-8"))
+    key = Path("secret.key").absolute()
+    key.write_text("the key that encrypts the secrets of this shop")
+    Path("redrive.toml").write_text(f'secret_keys = ["file:{key}"]')
     reader.follow("operate/upgrading")
 
 

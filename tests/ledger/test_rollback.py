@@ -213,7 +213,8 @@ def test_migrations_and_manual_cover_every_feature() -> None:
     manual = (record.ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+)` \|.*\| ([\w.]+) \| (Refused|Allowed) \|$", manual, re.MULTILINE)
     assert rows == [
-        (name, feature.release, "Refused" if feature.is_mishandled else "Allowed") for name, feature in FEATURES.items()
+        (name, feature.release.partition(".dev")[0], "Refused" if feature.is_mishandled else "Allowed")
+        for name, feature in FEATURES.items()
     ]
     for dialect in ("sqlite", "postgres"):
         script = "\n".join(migration.text for migration in load(f"redrive.ledger.{dialect}"))
