@@ -15,6 +15,7 @@ import psycopg
 import pytest
 from tests.compatibility import record
 from tests.support.cli_rig import command, environment, run
+from tests.support.history import git
 
 from redrive import Conflict, DestinationSettings, Policy, Redrive, SigningSecret
 from redrive.app import JobSpec
@@ -23,7 +24,7 @@ from redrive.domain.envelope import RAW_BYTES, payload_hash
 from redrive.errors import LedgerVersion
 from redrive.ledger import features, opening
 from redrive.ledger.base import EnqueueRequest
-from redrive.ledger.migrate import load
+from redrive.ledger.migrate import is_older, load
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import rollback
 from redrive.recovery.resend import Resend
@@ -254,10 +255,17 @@ def test_use_by_a_released_version_is_backfilled_and_excludes_its_predecessor(ur
 @pytest.mark.slow
 def test_schema_of_another_draft_is_refused_until_older_workers_stop(app: Redrive) -> None:
     schema = {"$schema": "http://json-schema.org/draft-07/schema#"}
-    register(app, "0.8.0")
+    register(app, "0.9.0.dev0")
     with pytest.raises(Conflict, match="drafts"):
         app.destinations.set_schema("order.paid", schema)
     assert (recorded(app), app.destinations.schemas()) == (set(), {})
     app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
     app.destinations.set_schema("order.paid", schema)
     assert recorded(app) == {"schema_drafts"}
+
+
+def test_features_that_the_newest_build_lacks_require_a_later_version() -> None:
+    build = record.newest_version()
+    source = git("show", f"{record.commits()[build]}:src/redrive/ledger/features.py")
+    for name, feature in FEATURES.items():
+        assert f'"{name}"' in source or is_older(build.partition("+")[0], feature.release), name

@@ -60,9 +60,9 @@ UNDECLARED_HOLDS: Final = Feature(
     "undeclared_holds", "0.7.0.dev1", "legal holds whose policy was removed or edited", False, table=""
 )
 """Recorded by :func:`record`, because the holds are in the swept database. Earlier releases delete the held rows."""
-DECLARED_SERVICES: Final = Feature("declared_services", "0.9.0.dev0", "declared services", False, table="")
+DECLARED_SERVICES: Final = Feature("declared_services", "0.9.0.dev1", "declared services", False, table="")
 """Earlier workers cannot read a service's settings, and defer its jobs without using an attempt."""
-SCHEMA_DRAFTS: Final = Feature("schema_drafts", "0.9.0.dev0", "schemas of other JSON Schema drafts", True, table="")
+SCHEMA_DRAFTS: Final = Feature("schema_drafts", "0.9.0.dev1", "schemas of other JSON Schema drafts", True, table="")
 """Earlier workers fail every webhook while such a schema is stored."""
 
 FEATURES: Final = (

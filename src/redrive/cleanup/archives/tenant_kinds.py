@@ -30,7 +30,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.migrate import is_older
 from redrive.ledger.statements import sql
 
-_FIRST_RELEASE: Final = "0.9.0.dev0"
+_FIRST_RELEASE: Final = "0.9.0.dev1"
 """The oldest release whose workers read a job's ``swept_tenant``."""
 
 
