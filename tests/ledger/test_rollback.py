@@ -269,3 +269,19 @@ def test_features_that_the_newest_build_lacks_require_a_later_version() -> None:
     source = git("show", f"{record.commits()[build]}:src/redrive/ledger/features.py")
     for name, feature in FEATURES.items():
         assert f'"{name}"' in source or is_older(build.partition("+")[0], feature.release), name
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_new", [True, False])
+def test_destination_that_reports_outcomes_excludes_older_workers(app: Redrive, is_new: bool) -> None:
+    settings = DestinationSettings(HOOK, reports_outcomes=True)
+    if is_new:
+        app.destinations.add("jobs", settings, internal=True)
+    else:
+        USES["internal_destinations"](app)
+        assert recorded(app) == {"internal_destinations"}
+        app.destinations.update("jobs", settings)
+    assert recorded(app) == {"internal_destinations", "reported_outcomes"}
+    for version in ("0.8.0", "0.9.0.dev0"):
+        with pytest.raises(LedgerVersion):
+            register(app, version)

@@ -64,6 +64,10 @@ DECLARED_SERVICES: Final = Feature("declared_services", "0.9.0.dev1", "declared 
 """Earlier workers cannot read a service's settings, and defer its jobs without using an attempt."""
 SCHEMA_DRAFTS: Final = Feature("schema_drafts", "0.9.0.dev1", "schemas of other JSON Schema drafts", True, table="")
 """Earlier workers fail every webhook while such a schema is stored."""
+REPORTED_OUTCOMES: Final = Feature(
+    "reported_outcomes", "0.9.0.dev1", "destinations that report outcomes", False, table=""
+)
+"""Earlier workers cannot read such a destination's settings, and defer its jobs without using an attempt."""
 
 FEATURES: Final = (
     Feature(
@@ -121,6 +125,7 @@ FEATURES: Final = (
     ),
     DECLARED_SERVICES,
     SCHEMA_DRAFTS,
+    REPORTED_OUTCOMES,
 )  # fmt: skip
 
 
