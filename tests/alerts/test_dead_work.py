@@ -101,6 +101,15 @@ def test_one_dead_letter_alerts_until_it_is_acknowledged_and_again_if_its_replay
     assert shop.app.operations.verify().problems == ()
 
 
+def test_dead_letter_from_before_the_upgrade_is_a_warning_until_it_is_acknowledged(shop, url):
+    shop.run(1)
+    table = "dead_letter" if url.startswith("sqlite") else "redrive.dead_letter"
+    shop.app.ledger.transact_sync(lambda tx, now: tx.run(f"UPDATE {table} SET acknowledged_at = 0"))
+    assert [blocker.severity for blocker in shop.app.insight.health().blockers] == ["warning"]
+    assert (shop.acknowledge(), shop.acknowledge()) == (1, 0)
+    assert [blocker.severity for blocker in shop.app.insight.health().blockers] == ["info"]
+
+
 def test_single_attempt_that_loses_its_worker_alerts(shop):
     shop.enqueue(max_attempts=1)
     shop.claim("charge")

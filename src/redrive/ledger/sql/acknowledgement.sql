@@ -1,10 +1,11 @@
 -- Open dead letters are incidents until somebody acknowledges them.
 
 -- name: letters_acknowledge
+-- Dead letters from before the upgrade to 0.9.0 have the time 0.
 -- $1 dead letters $2 now
 UPDATE {schema}.dead_letter SET acknowledged_at = $2::bigint
 WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
-  AND state || '' = 'open' AND acknowledged_at IS NULL
+  AND state || '' = 'open' AND coalesce(acknowledged_at, 0) = 0
 
 -- name: letters_unacknowledged
 -- The newest ones by failure, as dead_work.DeadGroup. All customers' endpoints form one group, without a handler.
