@@ -143,6 +143,9 @@ def test_recorded_feature_excludes_older_workers_and_check_reports_it(app: Redri
     used = {"ordering": "0.6.0", "count_throttled": "0.5.0"}
     assert check() == ({"oldest_release": "0.6.0", "features": used, "older_workers": 1}, "warning")
     assert "back to 0.6.0" in run("check", "--ledger", app.url, "-o", "table").out
+    USES["delayed_events"](app)
+    assert check()[0]["oldest_release"] == "0.7.0.dev1"
+    assert "back to 0.7.0," in run("check", "--ledger", app.url, "-o", "table").out
 
 
 def test_running_older_worker_can_still_start_its_child_processes(app: Redrive) -> None:

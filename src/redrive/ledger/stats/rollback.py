@@ -24,10 +24,11 @@ class RollbackLimit(NamedTuple):
 
     def check_result(self) -> CheckResult:
         """Describe the limit for ``redrive check``."""
-        names = ", ".join(name for name, release in self.features.items() if release == self.oldest_release)
+        oldest = _release_name(self.oldest_release)
+        names = ", ".join(name for name, release in self.features.items() if _release_name(release) == oldest)
         if not names:
-            return ok("rollback", f"back to {self.oldest_release}: no newer feature is in use")
-        value = f"back to {self.oldest_release}, because of: {names}"
+            return ok("rollback", f"back to {oldest}: no newer feature is in use")
+        value = f"back to {oldest}, because of: {names}"
         if not self.older_workers:
             return ok("rollback", value)
         advice = f"upgrade the older workers ({self.older_workers} running); they cannot start again"
@@ -47,8 +48,14 @@ def start_using(tx: Tx, now: int, feature: Feature) -> None:
     """Record a feature that has no trigger, or raise :class:`Conflict` while a live worker would mishandle it."""
     record(tx, feature)
     if _count_older_workers(tx, now, feature.release):
-        message = f"{FIRST_USE_REFUSED} {feature.description} while workers older than {feature.release} are running"
+        release = _release_name(feature.release)
+        message = f"{FIRST_USE_REFUSED} {feature.description} while workers older than {release} are running"
         raise Conflict(message, hint=FIRST_USE_HINT)
+
+
+def _release_name(version: str) -> str:
+    """Return the release that a development version leads to, which is what users can install."""
+    return version.partition(".dev")[0]
 
 
 def _count_older_workers(tx: Tx, now: int, release: str) -> int:
