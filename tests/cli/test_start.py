@@ -218,6 +218,7 @@ def test_missing_ledger_exits_1_and_suggests_init(folder: Path) -> None:
         assert (result.code, result.out) == (1, "")
         assert "redrive.db does not exist" in result.err
         assert "create it with: redrive init" in result.err
+        assert "--profile" in result.err
     assert not list(folder.iterdir())
 
 

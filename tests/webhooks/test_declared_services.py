@@ -116,6 +116,15 @@ def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, 
 
 
 @on_sqlite
+def test_hints_to_apply_a_declaration_do_not_suggest_another_ledger(cli):
+    cli(JOBS)
+    refusal = cli(JOBS, "destination change jobs --no-reports-outcomes", run).err
+    for text in (refusal, cli(JOBS + "max_attempts = 3", "check", run).out):
+        assert " init" in text
+        assert "--profile" not in text
+
+
+@on_sqlite
 def test_differences_are_named_without_secrets(saas, cli, monkeypatch):
     cli(JOBS)
     with monkeypatch.context() as patch:

@@ -357,7 +357,7 @@ def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
 
 def offer_other_ledger(hint: str) -> str:
     """Extend a hint to create a ledger with the options that select one, because the user may have meant another."""
-    if hint.endswith(": redrive init"):
+    if hint in ("run: redrive init", "create it with: redrive init"):
         return f"select an existing ledger with --app, --ledger or --profile, or {hint}"
     return hint
 
