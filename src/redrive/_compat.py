@@ -203,6 +203,7 @@ MOVED: Final[dict[str, str]] = {
     "redrive.ledger.load": "redrive.ledger.stats.load",
     "redrive.ledger.lookup": "redrive.ledger.queries.builder",
     "redrive.ledger.maintenance": "redrive.ledger.maintenance.election",
+    "redrive.ledger.maintenance.refused_sweeps": "redrive.ledger.maintenance.sweep_outcomes",
     "redrive.ledger.names": "redrive.ledger.limits.gate_names",
     "redrive.ledger.old_cursors": "redrive.ledger.queries.legacy_cursors",
     "redrive.ledger.pace": "redrive.ledger.limits.adaptive_rate",

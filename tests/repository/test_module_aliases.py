@@ -52,6 +52,12 @@ def test_python_dash_m_with_an_old_module_name_runs_the_moved_module(
         runpy.run_module("redrive.old_program", run_name="__main__", alter_sys=True)
 
 
+def test_a_moved_module_is_found_inside_a_package_that_was_a_module() -> None:
+    from redrive.ledger.maintenance import refused_sweeps, sweep_outcomes
+
+    assert refused_sweeps is sweep_outcomes
+
+
 def test_an_unknown_module_is_not_found() -> None:
     with pytest.raises(ModuleNotFoundError):
         import_module("redrive.ledger.missing")
