@@ -316,6 +316,7 @@ def test_cli_diagnostics_report_a_broker_queue_that_is_missing_unconsumed_or_has
 
     source.publish([1], to=source.dead)
     assert ok("why", "-o", "json").json["code"] == "queue_dead_messages"
+    assert ok("status").out.count("1 dead-lettered") == 1
     source.publish([1, 2, 3])
     app.run(burst=True)  # This worker does not have the handler.
     assert ok("why", "--handler", "ship", "-o", "json").json["code"] == "queue_no_worker"

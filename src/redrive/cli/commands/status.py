@@ -88,9 +88,9 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
         explanation = explanation.replace("| nothing to do", "| recover the backlog: redrive failures")
     queues = session.app().queue_status() if session.api_client is None else []
-    troubled_queue = next((queue for queue in queues if queue.problem), None)
-    if troubled_queue is not None and is_healthy:
-        explanation, is_healthy = f"queue {troubled_queue.summary}", False
+    headline_queue = next((queue for queue in queues if queue.problem), None) if is_healthy else None
+    if headline_queue is not None:
+        explanation, is_healthy = f"queue {headline_queue.summary}", False
     exit_status = 5 if fail and not is_healthy else 0
     if not session.out.is_table:
         rules = session.backend().retention
@@ -107,7 +107,8 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if health is not None:
         facts += blocker_rows(health, [blocker for blocker in health.blockers if not blocker.code.is_failure])
     facts += [*_failure_rows(failures, health), *_retention_rows(session, view, retention)]
-    output.print_fields([*facts, *(("queue", queue.summary) for queue in queues)])
+    facts += [("queue", queue.summary) for queue in queues if queue is not headline_queue]
+    output.print_fields(facts)
     if view.workers:
         rows = [
             (
