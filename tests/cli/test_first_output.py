@@ -111,6 +111,11 @@ def test_init_suggests_all_three_kinds_of_work_for_a_new_ledger_only(user: Walkt
     assert "redrive publish" not in user.enter("redrive init")
 
 
+def test_init_does_not_guess_the_import_path_of_the_application(tmp_path: Path) -> None:
+    with walkthrough(tmp_path) as user:
+        assert re.findall(r"up --app (\S+)", user.enter("redrive init")) == ["MODULE:ATTR"]
+
+
 def test_one_long_value_does_not_widen_the_piped_check_table(user: Walkthrough) -> None:
     lines = user.enter("redrive check").splitlines()
     (header,) = (line for line in lines if line.startswith("CHECK"))

@@ -172,9 +172,10 @@ def _apply_services(session: CliSession, *, force: bool) -> list[str]:
 
 
 def _suggest_first_steps(session: CliSession) -> None:
-    app_option = "" if session.settings.app else " --app shop:app"
+    app_option = "" if session.settings.app else " --app MODULE:ATTR"
+    app_text = " with the import path of your Redrive object" if app_option else ""
     for line in (
-        f"to run jobs, declare a task with @app.task{' in shop.py' if app_option else ''}, and start a worker:",
+        f"to run jobs, declare a task with @app.task, and start a worker{app_text}:",
         f"  redrive up{app_option}",
         "to send webhooks:",
         "  redrive destination add orders https://example.com/hooks --generate-secret orders.secret",
