@@ -19,7 +19,7 @@ from tests.support.engine_support import (
     until,
 )
 
-from redrive import Permanent, Policy, Redrive, Snooze, Unknown
+from redrive import Permanent, Policy, Redrive, Retry, Snooze, Unknown
 from redrive.errors import LedgerBusy
 from redrive.ledger.times import format_span
 from redrive.logs import ContextFilter, JsonFormatter
@@ -90,6 +90,21 @@ def test_line_has_the_decision_that_the_ledger_stored(url):
         assert step in line
     assert f"retry in {format_span(attempt.next_at - attempt.ended_at)};" in log.getvalue()
     assert not lines_of(snoozed, log)
+
+
+def test_requested_retries_have_a_line_only_when_they_exhaust_the_budget(url):
+    log = add_log()
+    with Redrive(url) as app:
+        app.init()
+
+        @app.handler("poll", policy=FAST)
+        def poll(context, payload):
+            raise Retry
+
+        job = app.enqueue("poll", key=1, tenant="acme")
+        drain(app)
+    [line] = lines_of(job, log)
+    assert contains(line, "poll", "acme", "3 of 3", "dead letter")
 
 
 def test_timeout_shows_where_the_job_was_waiting(app):

@@ -284,7 +284,8 @@ class FailureReceipt:
     """Carries the ledger's decision about a failed attempt back to the worker's log."""
 
     has_line: bool
-    """Whether the worker logs a warning for the failure."""
+    """Whether the worker logs a warning for the failure, whatever the decision."""
+    has_line_if_dead: bool
     status: CompletionStatus | None = None
     """The ledger's latest response. The values below have been committed only if it is ``APPLIED``."""
     disposition: Disposition = Disposition.LEASED
@@ -320,7 +321,8 @@ class AttemptCompletion(NamedTuple):
     @property
     def has_failure_line(self) -> bool:
         """Whether the worker logs a warning with this outcome and the ledger's decision."""
-        return self.receipt is not None and self.receipt.has_line
+        receipt = self.receipt
+        return receipt is not None and (receipt.has_line if receipt.cause is None else receipt.has_line_if_dead)
 
     @classmethod
     def of(

@@ -31,14 +31,18 @@ _log = logging.getLogger(logs.FAILURE_LOGGER)
 
 
 def receipt_for(lease: Lease, outcome: Outcome) -> FailureReceipt | None:
-    """Return an empty receipt for a failure, unless it never started. Webhooks and requested retries get no line."""
+    """Return an empty receipt for a failure, unless it never started.
+
+    A webhook gets no line, and a job's requested retry gets one only if it ends in a dead letter.
+    """
     if outcome.kind in UNCHARGED:
         return None
     is_job = runs_user_code(lease.handler) or is_http_job(lease.handler)
     is_requested = outcome.category is Category.RETRY_REQUESTED and outcome.error is None
     is_routine = not is_job or is_requested or outcome.flags._value_ & Flag.TOLD_TO_WAIT._value_
     has_line = not is_routine or outcome.exception_text is not None
-    return FailureReceipt(has_line=has_line and _log.isEnabledFor(logging.WARNING))
+    is_enabled = _log.isEnabledFor(logging.WARNING)
+    return FailureReceipt(has_line=is_enabled and has_line, has_line_if_dead=is_enabled and (has_line or is_job))
 
 
 def log_failure(completion: AttemptCompletion, status: CompletionStatus) -> None:
@@ -46,7 +50,7 @@ def log_failure(completion: AttemptCompletion, status: CompletionStatus) -> None
     receipt = completion.receipt
     if receipt is not None and receipt.status is not status:
         receipt.status = status
-        if receipt.has_line:
+        if completion.has_failure_line:
             with contextlib.suppress(Exception):  # an application's log filter must not stop the recording of outcomes
                 contextvars.copy_context().run(_log_line, completion, receipt)
 
