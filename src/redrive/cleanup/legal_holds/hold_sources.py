@@ -90,8 +90,8 @@ def refuse_lost_links(policy: str, lost: Mapping[HoldLink, str]) -> None:
         f"{policy} could remove rows under legal holds, because the policies or the schema no longer have these links:"
         f" {'; '.join(describe_links(lost))}",
         param="holds",
-        hint=f"to keep the holds, {', and '.join(sorted(remedies))}; to end them, or if a table or column was only"
-        f" renamed and still passes them on, run: redrive sweep install {flags}",
+        hint=f"to keep the holds, {', and '.join(sorted(remedies))}, then restart the workers; to end them, or if a"
+        f" table or column was only renamed and still passes them on, run: redrive sweep install {flags}",
     )
 
 
