@@ -128,6 +128,16 @@ def test_another_tenants_success_is_no_evidence_of_a_fix(rig: ConsoleRig) -> Non
         assert states(rig) == {"job": state}
 
 
+def test_older_failures_of_a_fixed_tenant_do_not_hide_a_failing_one(rig: ConsoleRig) -> None:
+    work(rig, FATAL, 9, tenant="zoe")
+    wait(rig, 5 * MINUTE)
+    work(rig, FATAL, 3)
+    for tenant, state in (("zoe", "failing"), ("acme", "recovered")):
+        wait(rig, 10 * SECOND)
+        work(rig, OK, 1, tenant=tenant)
+        assert states(rig) == {"job": state}
+
+
 @pytest.mark.slow
 def test_valid_event_is_no_evidence_that_invalid_ones_can_be_recovered(rig: ConsoleRig) -> None:
     rig.destination("crm")

@@ -246,7 +246,7 @@ def _has_recovered(group: Group, now: int) -> bool:
     if group.key.category in _PAYLOAD_FAULTS:
         return False
     unproven = [part for part, succeeded_at in group.main_tenants if succeeded_at <= part.last_at]
-    if any(2 * part.failed > backlog.failed for part in unproven):
+    if any(_is_most_since_start(part, backlog) for part in unproven):
         return False
     if group.tested_at is not None and not (group.partial and group.only_other_work_succeeds):
         return True
@@ -261,6 +261,12 @@ def _has_recovered(group: Group, now: int) -> bool:
     shortest_us, longest_us = _QUIET_RANGE_US
     quiet_us = _QUIET_INTERVALS * (backlog.last_at - backlog.first_at) // backlog.failed
     return not group.partial or now - backlog.last_at >= min(max(quiet_us, shortest_us), longest_us)
+
+
+def _is_most_since_start(part: Backlog, backlog: Backlog) -> bool:
+    """Return whether ``part`` has most of the failures, apart from those that had ended well before its first."""
+    concurrent = Backlog([count for count in backlog.counts if count.last_at > part.first_at - MINUTE])
+    return 2 * part.failed > concurrent.failed
 
 
 def trend_of(series: Sequence[int]) -> FailureTrend:
