@@ -31,6 +31,8 @@ class AttemptLogContext(NamedTuple):
 FAILURE_LOGGER: Final = "redrive.jobs.failures"
 IS_SUPERSEDED: Final = "_redrive_is_superseded"
 """The attribute of a record that a text log omits, because the failure's line has the same facts."""
+JSON_FIELDS: Final = "_redrive_fields"
+"""The attribute of a record that has additional fields for JSON logs."""
 EXCEPTION_TEXT: Final[ContextVar[ExceptionText | None]] = ContextVar("redrive_exception_text", default=None)
 """The exception of the failure being logged. It is not on the record, whose attributes a formatter may serialize."""
 _FAILED_DELIVERY: Final = ContextVar("redrive_failed_delivery", default="-")
@@ -111,6 +113,7 @@ class JsonFormatter(logging.Formatter):
             fields |= attempt._asdict() | {"delivery_id": to_text("dlv", attempt.delivery_id)}
         elif id_match := _DELIVERY_ID_PATTERN.search(message):
             fields["delivery_id"] = id_match[0]
+        fields |= getattr(record, JSON_FIELDS, {})
         if record.exc_info and (exc := record.exc_info[1]) is not None:
             fields["error"] = type(exc).__qualname__
             frames = traceback.extract_tb(exc.__traceback__)[-_MAX_FRAMES:]

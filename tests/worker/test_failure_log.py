@@ -11,15 +11,17 @@ from tests.support.cli_rig import ok, spawn
 from tests.support.engine_support import (
     FAST,
     ONCE,
+    Receiver,
     attempts,
     drain,
     inject_faulty_ledger,
+    loopback_policy,
     make_app,
     running_worker,
     until,
 )
 
-from redrive import Permanent, Policy, Redrive, Retry, Snooze, Unknown
+from redrive import DestinationSettings, Permanent, Policy, Redrive, Retry, Snooze, Unknown
 from redrive.errors import LedgerBusy
 from redrive.ledger.times import format_span
 from redrive.logs import ContextFilter, JsonFormatter
@@ -90,6 +92,7 @@ def test_line_has_the_decision_that_the_ledger_stored(url):
         assert step in line
     assert f"retry in {format_span(attempt.next_at - attempt.ended_at)};" in log.getvalue()
     assert not lines_of(snoozed, log)
+    assert lines_of(jobs["permanent"], log)[0].endswith("fail gave up: closed")
 
 
 def test_requested_retries_have_a_line_only_when_they_exhaust_the_budget(url):
@@ -105,6 +108,29 @@ def test_requested_retries_have_a_line_only_when_they_exhaust_the_budget(url):
         drain(app)
     [line] = lines_of(job, log)
     assert contains(line, "poll", "acme", "3 of 3", "dead letter")
+
+
+@pytest.mark.parametrize("stores_messages", [False, True])
+def test_failure_of_a_service_has_one_line(tmp_path, stores_messages):
+    log, as_json = add_log(), add_log(JsonFormatter())
+    body = json.dumps({"outcome": "error", "error": {"name": "TypeError", "message": "no template"}}).encode()
+    replies = [(500, {}, body), (500, {"Connection": "close"}, b""), b""]
+    url, defaults = f"sqlite:///{tmp_path}/ledger.db", {"store_error_message": stores_messages}
+    with (
+        Receiver(lambda request, number: replies[number - 1]) as service,
+        Redrive(url, address_policy=loopback_policy(service.port), task_defaults=defaults) as app,
+    ):
+        app.init()
+        settings = DestinationSettings(service.url("/"), ("mail",), allow_http=True, reports_outcomes=True, policy=ONCE)
+        destination = app.destinations.add("jobs", settings, internal=True).destination_id
+        for number, cause in enumerate(["TypeError", "HTTP 500", "dropped the connection"]):
+            [delivery_id] = app.publish("mail", {}, event_id=number, tenant="acme").deliveries
+            app.run(burst=True)
+            [line] = [line for line in log.getvalue().splitlines() if delivery_id in line]
+            assert contains(line, "acme", destination, cause)
+            assert ("no template" in line) == (stores_messages and number == 0)
+    assert '"redrive.webhooks"' in as_json.getvalue()
+    assert "no template" not in as_json.getvalue()
 
 
 def test_timeout_shows_where_the_job_was_waiting(app):
@@ -132,7 +158,14 @@ def test_other_formatters_get_every_exception_and_control_its_message(app):
     drain(app)
     records = [json.loads(line) for line in as_json.getvalue().splitlines()]
     assert [len(record["at"]) > 1 for record in records if "error" in record] == [True] * 3
-    assert [record["attempt"] for record in records if record["logger"] == "redrive.jobs.failures"] == [1, 2, 3]
+    failures = [record for record in records if record["logger"] == "redrive.jobs.failures"]
+    assert [(record["attempt"], record["next_step"]) for record in failures] == [
+        (1, "retry"),
+        (2, "retry"),
+        (3, "dead"),
+    ]
+    shared = {"error_class": "ValueError", "category": "handler_error", "max_attempts": 3}
+    assert all(shared.items() <= record.items() for record in failures)
     assert "redrive.dead" in {record["logger"] for record in records}
     assert redacted.getvalue().count("redacted") == 3
     assert ["card number" in log.getvalue() for log in (text, as_json, redacted)] == [True, False, False]

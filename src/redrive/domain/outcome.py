@@ -7,6 +7,7 @@ or an exception message.
 from __future__ import annotations
 
 import enum
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
@@ -144,6 +145,24 @@ IMPORT_CATEGORIES: Final = frozenset(
     }
 )
 """The categories of failures that occurred in another system."""
+FAILURE_TEXT: Final[Mapping[str, str]] = {
+    Category.DNS: "failed DNS resolution",
+    Category.CONNECT: "was unreachable",
+    Category.TLS: "failed the TLS handshake",
+    Category.PROXY: "was unreachable through the proxy",
+    Category.TIMEOUT_UNSENT: "timed out before the request was sent",
+    Category.TIMEOUT_SENT: "did not respond in time",
+    Category.CONNECTION_LOST: "dropped the connection",
+    Category.BAD_RESPONSE: "returned an invalid HTTP response",
+    Category.HANDLER_ERROR: "raised an error",
+    Category.HANDLER_TIMEOUT: "timed out",
+    Category.RETRY_REQUESTED: "requested a retry",
+    Category.WORKER_LOST: "lost its worker",
+    Category.SHUTDOWN: "was interrupted by a deploy or worker shutdown",
+    Category.REJECTED: "rejected the delivery permanently",
+    Category.CONFIRM_FAILED: "could not confirm the outcome",
+}
+"""Failures in words, to follow the name of a handler or destination."""
 
 
 class Flag(enum.IntFlag):

@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, runs_user_code
-from redrive.domain.outcome import Category
+from redrive.domain.outcome import FAILURE_TEXT, Category
 from redrive.domain.services import STILL_RUNNING
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
@@ -22,23 +22,6 @@ from redrive.ledger.tables.foreign_tasks import AUTOMATIC
 from redrive.ledger.times import format_ago, format_utc
 from redrive.ledger.tx import Tx
 
-_FAILURE_TEXT: Final[Mapping[str, str]] = {
-    Category.DNS: "failed DNS resolution",
-    Category.CONNECT: "was unreachable",
-    Category.TLS: "failed the TLS handshake",
-    Category.PROXY: "was unreachable through the proxy",
-    Category.TIMEOUT_UNSENT: "timed out before the request was sent",
-    Category.TIMEOUT_SENT: "did not respond in time",
-    Category.CONNECTION_LOST: "dropped the connection",
-    Category.BAD_RESPONSE: "returned an invalid HTTP response",
-    Category.HANDLER_ERROR: "raised an error",
-    Category.HANDLER_TIMEOUT: "timed out",
-    Category.RETRY_REQUESTED: "requested a retry",
-    Category.WORKER_LOST: "lost its worker",
-    Category.SHUTDOWN: "was interrupted by a deploy or worker shutdown",
-    Category.REJECTED: "rejected the delivery permanently",
-    Category.CONFIRM_FAILED: "could not confirm the outcome",
-}
 _WAIT_REASON_TEXT: Final = {
     "paused": "a pause is active",
     "blocked": "the receiver is rate limiting us",
@@ -160,7 +143,7 @@ def describe_failure(category: str | None, status: int | None = None) -> str:
         return "was still running an earlier attempt"
     if status is not None:
         return f"returned {status}"
-    return _FAILURE_TEXT.get(category or "", f"failed with {category}")
+    return FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 
 def format_attempt_result(attempt: AttemptView) -> str:

@@ -12,12 +12,13 @@ from typing import Final
 from redrive import tracing
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable, decode_opaque
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import WEBHOOK, is_http_job
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.job_options import event_version_of
 from redrive.domain.outcome import (
     OWN_FAULT,
     Category,
+    ExceptionText,
     Flag,
     Outcome,
     OutcomeKind,
@@ -26,6 +27,7 @@ from redrive.domain.outcome import (
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
+from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
@@ -281,10 +283,11 @@ class WebhookHandler:
             return outcome
         cause = outcome.error + (f" at {outcome.location}" if outcome.location else "")
         details = to_text("dlv", lease.delivery_id), lease.handler, cause
+        extra = {IS_SUPERSEDED: is_http_job(lease.handler)}
         if self._store_error_message and outcome.message:
-            _log.warning("%s: handler %s raised %s: %s", *details, _ReportedError(outcome.message))
-            return outcome
-        _log.warning("%s: handler %s raised %s", *details)
+            _log.warning("%s: handler %s raised %s: %s", *details, _ReportedError(outcome.message), extra=extra)
+            return replace(outcome, exception_text=ExceptionText(outcome.message))
+        _log.warning("%s: handler %s raised %s", *details, extra=extra)
         return replace(outcome, message=None)
 
     async def scheme_headers(self, lease: Lease, destination: CompiledDestination, body: bytes) -> SchemeHeaders:

@@ -18,7 +18,7 @@ from redrive.domain.delivery import (
 )
 from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.identity import to_text
-from redrive.domain.outcome import UNCHARGED, Category, Flag, Outcome
+from redrive.domain.outcome import FAILURE_TEXT, UNCHARGED, Category, Flag, Outcome
 from redrive.domain.text import escape_controls
 from redrive.ledger.times import format_span
 
@@ -59,16 +59,25 @@ def _log_line(completion: AttemptCompletion, receipt: FailureReceipt) -> None:
     lease, outcome = completion.lease, completion.outcome
     assert lease is not None
     logs.set_failure_context(lease, outcome.exception_text)
+    max_attempts = lease.attempt if outcome.flags & Flag.FINAL else lease.max_attempts
+    # "error" belongs to the exception's own record, so that a filter on it counts each failure once.
+    fields = {
+        "error_class": outcome.error,
+        "category": outcome.category.value,
+        "max_attempts": max_attempts,
+        "next_step": _next_step_code(receipt),
+    }
     _log.warning(
         "%s: %s failed for tenant %s on attempt %d of %d%s, %s; %s",
         to_text("dlv", lease.delivery_id),
         escape_controls(lease.handler),
         escape_controls(lease.tenant),
         lease.attempt,
-        lease.attempt if outcome.flags & Flag.FINAL else lease.max_attempts,
+        max_attempts,
         f" in replay {lease.generation}" if lease.generation else "",
         next_step(receipt),
-        escape_controls(_cause(outcome)),
+        escape_controls(_cause(lease, outcome)),
+        extra={logs.JSON_FIELDS: fields},
     )
 
 
@@ -84,9 +93,19 @@ def next_step(receipt: FailureReceipt) -> str:
     return receipt.disposition.label if receipt.cause is None else f"now a dead letter ({receipt.cause})"
 
 
-def _cause(outcome: Outcome) -> str:
-    """Name the exception or category, without the exception's message."""
-    name = "timed out" if outcome.category is Category.HANDLER_TIMEOUT else outcome.error or outcome.category
-    verb = "raised" if outcome.error else "reported"
-    status = "" if outcome.status is None else f" (HTTP {outcome.status})"
-    return f"{outcome.location} {verb} {name}{status}" if outcome.location else f"{name}{status}"
+def _next_step_code(receipt: FailureReceipt) -> str:
+    if receipt.status is not CompletionStatus.APPLIED:
+        return "unknown"
+    return "retry" if receipt.disposition is Disposition.WAITING else receipt.disposition.label
+
+
+def _cause(lease: Lease, outcome: Outcome) -> str:
+    """Describe the exception or category, without the exception's message."""
+    subject = outcome.location or (f"service {lease.destination}" if is_http_job(lease.handler) else "the job")
+    if outcome.status is not None:
+        return f"{subject} returned HTTP {outcome.status}"
+    if outcome.error:
+        return f"{subject} raised {outcome.error}"
+    if outcome.category is Category.REJECTED:
+        return f"{subject} gave up"
+    return f"{subject} {FAILURE_TEXT.get(outcome.category, f'failed with {outcome.category}')}"

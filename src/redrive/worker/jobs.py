@@ -434,7 +434,7 @@ class JobHandler:
                 text = self._log_exception(context, "raised an exception that retry_on does not list", exc)
                 text = text and text._replace(message=f"{text.message} (not listed in retry_on)".lstrip())
         elif isinstance(exc, Permanent) and exc.reason:
-            text = ExceptionText(f"gave up: {exc.reason}") if self.has_text_log() else None
+            text = ExceptionText(exc.reason) if self.has_text_log() else None
             self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}", is_superseded=text is not None)
         is_interrupted = self.is_interrupted(context, exc)
         outcome = self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
