@@ -144,6 +144,8 @@ class Redrive(
     """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
     _is_hidden_from_alembic: Callable[[], bool] | None = None
     """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
+    _django_options: Mapping[str, Any] | None = None
+    """Under Django, ``REDRIVE["OPTIONS"]``, which web processes and workers share."""
     _is_hosted = False
     """Whether a web application serves this one, so that its test requests use the configured proxy."""
     _has_webhook_settings = False

@@ -369,7 +369,7 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
     if app.address_policy.allowed_private and not app.is_sandboxed:
-        await run_unless_stopped(stopping, to_daemon_thread(_warn_of_inherited_ranges, app))
+        await run_unless_stopped(stopping, to_daemon_thread(_warn_of_address_rules, app))
     if app.endpoint_template is not None:
         from redrive.endpoints import upkeep
 
@@ -385,9 +385,10 @@ def _apply_services(services: DeclaredServices) -> None:
             _log.warning("%s; %s", finding.value, finding.advice)
 
 
-def _warn_of_inherited_ranges(app: Application) -> None:
+def _warn_of_address_rules(app: Application) -> None:
     addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
-    for finding in addresses.check_inheritance(app.ledger, has_secret_keys=bool(app.signing.keys)):
+    has_keys = bool(app.signing.keys)
+    for finding in addresses.check_rules(app.ledger, has_secret_keys=has_keys, django_options=app._django_options):
         _log.warning("%s; %s", finding.value, finding.advice)
 
 

@@ -7,9 +7,9 @@ destination does not open that destination's private address and port.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from redrive.domain.internal import NO_OWNER
 from redrive.errors import ForbiddenAddress
@@ -26,6 +26,7 @@ InternalOrigins = frozenset[tuple[str, int]]
 """The host and port of each internal destination."""
 
 _PUBLIC_ONLY: Final = AddressPolicy()
+_DJANGO_SETTING: Final = "REDRIVE['OPTIONS']['endpoint_address_policy']"
 _NAT64: Final = ipaddress.IPv6Network(NAT64)
 _THIS_HOST: Final = ipaddress.IPv4Address("127.0.0.1")
 
@@ -106,19 +107,38 @@ class EndpointAddresses:
             if hosts is not None and hosts.includes(target.host):
                 raise _not_public_error(target)
 
-    def check_inheritance(self, ledger: Ledger, *, has_secret_keys: bool) -> list[CheckResult]:
-        """Return a warning if endpoints inherit a private range, unless nothing suggests that they will be used."""
+    def check_rules(
+        self, ledger: Ledger, *, has_secret_keys: bool, django_options: Mapping[str, Any] | None
+    ) -> list[CheckResult]:
+        """Return a warning about unsafe or inconsistent rules, unless nothing suggests that endpoints will be used."""
+        finding = self._check_inheritance(is_django=django_options is not None) or self._check_django(django_options)
+        if finding is None:
+            return []
+        is_used = has_secret_keys or ledger.read_sync(lambda tx: tx.rows(sql("endpoint_or_internal_exists"))[0][0])
+        return [finding] if is_used else []
+
+    def _check_inheritance(self, *, is_django: bool) -> CheckResult | None:
         if self.own is not None or not self.inherited.allowed_private:
-            return []
-        if not has_secret_keys and not ledger.read_sync(lambda tx: tx.rows(sql("endpoint_or_internal_exists"))[0][0]):
-            return []
+            return None
         ranges = ", ".join(map(str, self.inherited.allowed_private))
-        advice = (
-            "to allow only public HTTPS, set endpoint_allowed_private = [] in redrive.toml, "
+        fix = (
+            f"set {_DJANGO_SETTING} = redrive.AddressPolicy() in Django's settings"
+            if is_django
+            else "set endpoint_allowed_private = [] in redrive.toml, "
             "or pass endpoint_address_policy=AddressPolicy() to Redrive"
         )
         problem = f"customers' endpoints inherit allowed_private, so customers can send requests to {ranges}"
-        return [warning("endpoint addresses", problem, advice)]
+        return warning("endpoint addresses", problem, f"to allow only public HTTPS, {fix}")
+
+    def _check_django(self, options: Mapping[str, Any] | None) -> CheckResult | None:
+        """Warn if Django's web processes, which have only ``options``, accept other endpoints than workers do."""
+        if options is None:
+            return None
+        if self.policy == (options.get("endpoint_address_policy") or options.get("address_policy") or _PUBLIC_ONLY):
+            return None
+        problem = "Django's web processes ignore the address rules in redrive.toml and REDRIVE_ variables"
+        advice = f"move the endpoints' rules to {_DJANGO_SETTING}, so that the portal and workers allow the same URLs"
+        return warning("endpoint addresses", problem, advice)
 
 
 def _not_public_error(target: ParsedUrl) -> ForbiddenAddress:

@@ -326,7 +326,8 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()
-        if _check_endpoint_addresses(app):
+        is_django = (session.settings.app or "").startswith("redrive.contrib.django")
+        if is_django or _check_endpoint_addresses(app):
             session.import_app()  # the application may give endpoints their own policy
             app = session.app()
             findings += _check_endpoint_addresses(app)
@@ -404,7 +405,7 @@ def _check_endpoint_addresses(app: Redrive) -> list[CheckResult]:
     from redrive.webhooks.endpoint_addresses import EndpointAddresses
 
     addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
-    return addresses.check_inheritance(app.ledger, has_secret_keys=bool(app.signing.keys))
+    return addresses.check_rules(app.ledger, has_secret_keys=bool(app.signing.keys), django_options=app._django_options)
 
 
 def _check_ca_certificates() -> CheckResult:
