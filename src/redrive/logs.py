@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, ReapedAttempt
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import ExceptionText
 from redrive.errors import RedriveError
@@ -45,7 +45,7 @@ _context_enabled = False
 """Whether a :class:`JsonFormatter` has been created. Log context is tracked only then."""
 
 
-def set_log_context(lease: Lease) -> None:
+def set_log_context(lease: Lease | ReapedAttempt) -> None:
     """Set the log context for the current task and for the threads and tasks that inherit its context."""
     if not _context_enabled:
         return
@@ -56,7 +56,7 @@ def set_log_context(lease: Lease) -> None:
     )
 
 
-def set_failure_context(lease: Lease, exception: ExceptionText | None) -> None:
+def set_failure_context(lease: Lease | ReapedAttempt, exception: ExceptionText | None) -> None:
     """Set the log context for a failure's line, which is logged after its job has ended."""
     set_log_context(lease)
     EXCEPTION_TEXT.set(exception)

@@ -209,8 +209,8 @@ def test_redrive_up_command_logs_failed_attempts_unless_output_is_quiet_or_json(
     assert result.err.count("(handler work, tenant default, max_attempts 3), retry in") == 2
     assert messages == [
         *(f"{failing}: attempt {number} ended retryable: retry_requested" for number in (1, 2)),
-        f"WARNING redrive.dead: {failing} is a dead letter: handler work, attempts_exhausted, last retry_requested",
-        f"{failing}: attempt 3 ended retryable: retry_requested",
+        f"WARNING redrive.jobs.failures: {failing}: work failed for tenant default on attempt 3 of 3,"
+        " now a dead letter",
         "5 attempts ended: 2 delivered, 3 retryable",
     ]
     for number, flags in enumerate((["-q"], ["-o", "json"])):

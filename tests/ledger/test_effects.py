@@ -28,7 +28,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
-from redrive.domain.units import HOUR, SECOND
+from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import dead_letter_log
 from redrive.ledger.queries import search, timeline
@@ -41,6 +41,7 @@ from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
+from redrive.worker.failure_log import log_reaped
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError")
 FAILED = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=500)
@@ -195,12 +196,10 @@ def test_dead_letters_are_logged_after_commit_up_to_a_limit_per_minute(
     harness.reap()
     messages = [record.getMessage() for record in caplog.records if record.name == "redrive.dead"]
     names = [to_text("dlv", job.delivery_id) for job in (raised, refused, *aged)]
-    assert messages[:2] == [
-        f"{names[0]} is a dead letter: handler job, attempts_exhausted, last handler_error (KeyError)",
-        f"{names[1]} is a dead letter: handler job, permanent, last http_4xx",
-    ]
+    assert re.search(f"{names[0]}.* job.*attempts_exhausted.*handler_error.*KeyError.*tenant acme", messages[0])
+    assert re.search(f"{names[1]}.* job.*permanent.*http_4xx", messages[1])
     # Those whose age ended at the same moment have no order.
-    assert messages[2] in {f"{name} is a dead letter: handler job, age_exhausted, last age" for name in names[2:]}
+    assert re.search(f"({'|'.join(names[2:])}).* job.*age_exhausted", messages[2])
     (summary,) = messages[dead_letter_log.MAX_LINES_PER_MINUTE :]
     assert re.search(r"\b100 .*redrive dead count", summary)
 
@@ -263,3 +262,11 @@ def test_count_of_possible_side_effects_includes_only_matching_waiting_deliverie
     assert count_in_doubt() == Count(3, more=True), "of more, those with the mark of a doubt, and after a 500"
     monkeypatch.setattr(in_doubt, "MAX_EXAMINED", 2)
     assert count_in_doubt() == Count(2, more=True)
+
+
+def test_reaped_attempts_are_logged_with_their_tenant_budget_and_next_step(harness, caplog):
+    job = harness.enqueue("lost")
+    harness.reserve()
+    harness.pass_time(MINUTE)
+    log_reaped(harness.reap().attempts)
+    assert re.search(f"{to_text('dlv', job.delivery_id)}: job .*acme.* 1 of 3, retry in .*worker", caplog.text)

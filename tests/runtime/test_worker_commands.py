@@ -235,6 +235,7 @@ def test_job_that_kills_its_process_crashes_one_worker_then_is_retried_in_subpro
     assert result.code == 0
     assert result.err.count("was ended by SIGKILL") == 1, "the first time it takes its worker down"
     assert result.err.count("1 leases had expired") == 3, "and then, twice, only a child that attempts it alone"
+    assert all(f"attempt {number} of 3" in result.err for number in (1, 2, 3))
     pauses = sorted(float(line.split()[-2]) for line in result.err.splitlines() if "starting it again" in line)
     assert pauses == [0.5]
     assert (counts(folder)["dead"], counts(folder)["delivered"]) == (1, 1)

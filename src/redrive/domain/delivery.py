@@ -294,6 +294,20 @@ class FailureReceipt:
     is_counted: bool = True
 
 
+class ReapedAttempt(NamedTuple):
+    """An attempt that the reaper has failed because its lease expired. The first fields are as in :class:`Lease`."""
+
+    delivery_id: bytes
+    handler: str
+    tenant: str
+    destination: str
+    generation: int
+    attempt: int
+    max_attempts: int
+    outcome: Outcome
+    receipt: FailureReceipt
+
+
 class AttemptCompletion(NamedTuple):
     """The result of an attempt, to be recorded in the ledger.
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, ReapedAttempt
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
@@ -123,6 +123,8 @@ class ReapResult:
     """The handler and destination of each attempt whose worker was lost."""
     interrupted: tuple[tuple[str, str], ...] = ()
     """The handler and destination of each attempt that a graceful shutdown left unfinished."""
+    attempts: tuple[ReapedAttempt, ...] = ()
+    """The lost and interrupted attempts, for the log."""
 
 
 class HandlerDefaults(NamedTuple):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import logging
+from collections.abc import Iterable
 from typing import Final
 
 from redrive import logs
@@ -15,6 +16,7 @@ from redrive.domain.delivery import (
     Disposition,
     FailureReceipt,
     Lease,
+    ReapedAttempt,
 )
 from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.identity import to_text
@@ -37,7 +39,7 @@ def receipt_for(lease: Lease, outcome: Outcome) -> FailureReceipt | None:
     """
     if outcome.kind in UNCHARGED:
         return None
-    is_job = runs_user_code(lease.handler) or is_http_job(lease.handler)
+    is_job = _is_job(lease.handler)
     is_requested = outcome.category is Category.RETRY_REQUESTED and outcome.error is None
     is_routine = not is_job or is_requested or outcome.flags._value_ & Flag.TOLD_TO_WAIT._value_
     has_line = not is_routine or outcome.exception_text is not None
@@ -51,13 +53,27 @@ def log_failure(completion: AttemptCompletion, status: CompletionStatus) -> None
     if receipt is not None and receipt.status is not status:
         receipt.status = status
         if completion.has_failure_line:
-            with contextlib.suppress(Exception):  # an application's log filter must not stop the recording of outcomes
-                contextvars.copy_context().run(_log_line, completion, receipt)
+            assert completion.lease is not None
+            _log_safely(completion.lease, completion.outcome, receipt)
 
 
-def _log_line(completion: AttemptCompletion, receipt: FailureReceipt) -> None:
-    lease, outcome = completion.lease, completion.outcome
-    assert lease is not None
+def log_reaped(attempts: Iterable[ReapedAttempt]) -> None:
+    """Log a line for each job whose own worker did not survive to report it."""
+    for attempt in attempts:
+        if _is_job(attempt.handler):
+            _log_safely(attempt, attempt.outcome, attempt.receipt)
+
+
+def _is_job(handler: str) -> bool:
+    return runs_user_code(handler) or is_http_job(handler)
+
+
+def _log_safely(lease: Lease | ReapedAttempt, outcome: Outcome, receipt: FailureReceipt) -> None:
+    with contextlib.suppress(Exception):  # an application's log filter must not stop the recording of outcomes
+        contextvars.copy_context().run(_log_line, lease, outcome, receipt)
+
+
+def _log_line(lease: Lease | ReapedAttempt, outcome: Outcome, receipt: FailureReceipt) -> None:
     logs.set_failure_context(lease, outcome.exception_text)
     max_attempts = lease.attempt if outcome.flags & Flag.FINAL else lease.max_attempts
     # "error" belongs to the exception's own record, so that a filter on it counts each failure once.
@@ -99,7 +115,7 @@ def _next_step_code(receipt: FailureReceipt) -> str:
     return "retry" if receipt.disposition is Disposition.WAITING else receipt.disposition.label
 
 
-def _cause(lease: Lease, outcome: Outcome) -> str:
+def _cause(lease: Lease | ReapedAttempt, outcome: Outcome) -> str:
     """Describe the exception or category, without the exception's message."""
     subject = outcome.location or (f"service {lease.destination}" if is_http_job(lease.handler) else "the job")
     if outcome.status is not None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from redrive.domain.ports import ReapResult, WorkLedger
 from redrive.worker.closer import OutcomeWriter
+from redrive.worker.failure_log import log_reaped
 
 REAP_BATCH: Final = 200
 _log = logging.getLogger("redrive.worker")
@@ -36,5 +37,6 @@ async def reap(
             _log.warning("%d leases had expired: their workers were lost", lost_count)
         if result.interrupted:
             _log.warning("%d attempts were interrupted by a deploy or worker shutdown", len(result.interrupted))
+        log_reaped(result.attempts)
         reaped(result)
         has_more = result.more

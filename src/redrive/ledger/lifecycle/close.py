@@ -392,7 +392,16 @@ def insert_dead_letter(
         return  # the import reports its totals
     last_result = category if error is None else f"{category} ({error})"
     tx.after_commit.append(
-        partial(DEAD_LETTER_LOGGER.log, delivery_id, row.handler, cause, last_result, has_failure_line)
+        partial(
+            DEAD_LETTER_LOGGER.log,
+            delivery_id,
+            row.handler,
+            cause,
+            last_result,
+            has_failure_line,
+            row.tenant,
+            row.destination,
+        )
     )
     tx.after_commit.append(partial(notify_subscribers, DeadLetterRef(delivery_id, row.generation, now)))
 

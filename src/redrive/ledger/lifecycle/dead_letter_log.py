@@ -27,7 +27,16 @@ class DeadLetterLogger:
         self._count = 0
         """The number of dead letters in that window, whether logged or not."""
 
-    def log(self, delivery_id: bytes, handler: str, cause: str, last: str, has_failure_line: bool = False) -> None:
+    def log(
+        self,
+        delivery_id: bytes,
+        handler: str,
+        cause: str,
+        last: str,
+        has_failure_line: bool = False,
+        tenant: str = "",
+        destination: str = "",
+    ) -> None:
         """Log a new dead letter. Call this after it is committed."""
         with self._lock:
             if time.monotonic() - self._since >= 60:
@@ -37,6 +46,8 @@ class DeadLetterLogger:
         if count <= MAX_LINES_PER_MINUTE:
             delivery = to_text("dlv", delivery_id)
             extra = {IS_SUPERSEDED: has_failure_line}
+            last += f", tenant {tenant}" if tenant else ""
+            last += f", destination {destination}" if destination else ""
             _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last, extra=extra)
         elif count == MAX_LINES_PER_MINUTE + 1:
             _log.warning(

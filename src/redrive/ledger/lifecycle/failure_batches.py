@@ -97,6 +97,12 @@ def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: 
         category, error = completion.outcome.category, completion.outcome.error
         last_result = category if error is None else f"{category} ({error})"
         DEAD_LETTER_LOGGER.log(
-            completion.delivery_id, completion.lease.handler, cause, last_result, completion.has_failure_line
+            completion.delivery_id,
+            completion.lease.handler,
+            cause,
+            last_result,
+            completion.has_failure_line,
+            completion.lease.tenant,
+            completion.lease.destination,
         )
     announce_all(DeadLetterRef(completion.delivery_id, completion.generation, now) for completion in closings)

@@ -6,7 +6,14 @@ import logging
 import sys
 from collections.abc import Callable, Sequence
 
-from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
+from redrive.domain.delivery import (
+    AttemptCompletion,
+    DeadLetterCause,
+    Disposition,
+    FailureReceipt,
+    HoldReason,
+    ReapedAttempt,
+)
 from redrive.domain.handlers import executor_of, runs_user_code
 from redrive.domain.outcome import DRAIN_EXCEEDED, WORKER_LOST, Category, Outcome
 from redrive.domain.ports import ReapResult, no_grace_period
@@ -48,12 +55,14 @@ def reap(
     handlers = {handler for handler, _ in known}
     age_stopping_pauses = pauses.age_stopping_pauses(tx)
     extended_count = 0
-    targets: dict[Outcome, list[tuple[str, str]]] = {WORKER_LOST: [], DRAIN_EXCEEDED: []}
+    attempts: list[ReapedAttempt] = []
 
     def reap_lost(index: int, lease: Row) -> None:
-        outcome = _outcome_of(tx, lease)
-        if (row := _record_loss(tx, now, lease, outcome, u[index % len(u)])) is not None:
-            targets[outcome].append((row.handler, row.destination))
+        if attempt := _record_loss(tx, now, lease, _outcome_of(tx, lease), u[index % len(u)]):
+            attempts.append(attempt)
+
+    def targets(outcome: Outcome) -> tuple[tuple[str, str], ...]:
+        return tuple((attempt.handler, attempt.destination) for attempt in attempts if attempt.outcome is outcome)
 
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
@@ -74,8 +83,9 @@ def reap(
         lease_count,
         aged_count - extended_count,
         more=limit in (lease_count, aged_count),
-        lost=tuple(targets[WORKER_LOST]),
-        interrupted=tuple(targets[DRAIN_EXCEEDED]),
+        lost=targets(WORKER_LOST),
+        interrupted=targets(DRAIN_EXCEEDED),
+        attempts=tuple(attempts),
     )
 
 
@@ -103,16 +113,22 @@ def _outcome_of(tx: Tx, lease: Row) -> Outcome:
     return DRAIN_EXCEEDED if tx.rows(sql("reap_was_shut_down"), (lease[0],)) else WORKER_LOST
 
 
-def _record_loss(tx: Tx, now: int, lease: Row, outcome: Outcome, jitter_sample: float) -> StateRow | None:
-    """Record the unknown outcome of an attempt that no worker will finish, and return the delivery's new state."""
+def _record_loss(tx: Tx, now: int, lease: Row, outcome: Outcome, jitter_sample: float) -> ReapedAttempt | None:
+    """Record the unknown outcome of an attempt that no worker will finish. Return None if the delivery is gone."""
     seq, fence, generation, attempt, started_at, deferrals, worker = lease
     completion = AttemptCompletion(
         seq, fence, generation, attempt, started_at, deferrals, outcome, jitter_sample, max(0, now - started_at)
     )
-    close_one(tx, now, worker, completion)
-    if (row := lock_state(tx, seq)) is not None and outcome is WORKER_LOST:
+    receipt = FailureReceipt(has_line=False, has_line_if_dead=False)  # only some callers log the result
+    receipt.status = close_one(tx, now, worker, completion._replace(receipt=receipt))
+    if (row := lock_state(tx, seq)) is None:
+        return None
+    if outcome is WORKER_LOST:
         _mark_for_isolation(tx, seq, generation, row)
-    return row
+    *_, delivery_id = tx.rows(sql("attempt_span"), (seq, generation))[0]
+    return ReapedAttempt(
+        delivery_id, row.handler, row.tenant, row.destination, generation, attempt, row.max_attempts, outcome, receipt
+    )
 
 
 def _mark_for_isolation(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
