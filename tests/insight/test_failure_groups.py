@@ -138,6 +138,22 @@ def test_older_failures_of_a_fixed_tenant_do_not_hide_a_failing_one(rig: Console
         assert states(rig) == {"job": state}
 
 
+@pytest.mark.slow_except("sqlite")
+def test_handler_is_not_ready_to_recover_while_its_jobs_fail_in_a_tenant_group(rig: ConsoleRig) -> None:
+    rig.desk.worker = rig.desk.register("old", app_version="1")
+    work(rig, FATAL, 5, tenant="zoe")
+    wait(rig, 5 * MINUTE)
+    rig.desk.worker = rig.desk.register("new", app_version="2")
+    for handler in HANDLERS[:3]:
+        work(rig, FATAL, 4, handler=handler, tenant="acme")
+    for tenant, state in (("zoe", "failing"), ("acme", "recovered")):
+        wait(rig, 3 * SECOND)
+        for handler in HANDLERS[:3]:
+            work(rig, OK, 1, handler=handler, tenant=tenant)
+        assert states(rig) == {"job": state, "acme": state}
+        assert {group.can_recover for group in groups(rig)} == {state == "recovered"}
+
+
 @pytest.mark.slow
 def test_valid_event_is_no_evidence_that_invalid_ones_can_be_recovered(rig: ConsoleRig) -> None:
     rig.destination("crm")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
@@ -94,7 +94,7 @@ class Group:
         self.backlog = Backlog(counts)
         """The deliveries that the group's filters select."""
         self.own = Backlog(own) if 0 < len(own) < len(counts) else self.backlog
-        """Those that no tenant group explains. They determine the state."""
+        """Those that no tenant group explains. They determine the state until they have recovered."""
         self.handlers = {count.handler for count in counts}
         self.succeeded_at: int | None = None
         self.tested_at: int | None = None
@@ -198,6 +198,24 @@ def assign_states(groups: Sequence[Group], now: int) -> None:
             unbroken[group.key[:2]] += group.own.failed
     for group in groups:
         group.state = _state(group, now, is_outage=unbroken[group.key[:2]] >= MIN_DELIVERIES)
+    tenant_states = {group.key: group.state for group in groups if group.key.kind is FailureKind.TENANT}
+    for group in groups:
+        if group.state is FailureState.RECOVERED:
+            group.state = _state_of_later_failures(group, tenant_states)
+
+
+def _state_of_later_failures(group: Group, tenant_states: Mapping[GroupKey, FailureState]) -> FailureState:
+    """Return the worst state of the tenant groups whose jobs failed after a recovered group's own.
+
+    Recovering the group would send those jobs too.
+    """
+    states = {
+        tenant_states.get(GroupKey(FailureKind.TENANT, count.tenant, count.category, None, count.error))
+        for count in group.backlog.counts
+        if count.last_at > group.own.last_at
+    }
+    unrecovered = (FailureState.FAILING, FailureState.RETRYING, FailureState.INACTIVE)
+    return next((state for state in unrecovered if state in states), FailureState.RECOVERED)
 
 
 def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:

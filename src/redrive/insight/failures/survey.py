@@ -295,7 +295,7 @@ def _describe(
     find_destination = cache(partial(destinations.find, tx))
 
     def new_version(group: Group) -> str | None:
-        failed_on = max(count.newest_worker or 0 for count in group.own.counts)
+        failed_on = max(count.newest_worker or 0 for count in group.backlog.counts)
         newest = next((worker for worker in workers if not worker.handlers.isdisjoint(group.handlers)), None)
         is_new = newest is not None and newest.number > failed_on > 0 and newest.version != version_of(failed_on)
         return newest.version if newest is not None and is_new else None
