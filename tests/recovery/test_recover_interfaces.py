@@ -16,7 +16,7 @@ from tests.support.console_rig import BUSY, SECOND, ConsoleRig, console_rig
 from tests.support.recovery_rig import ONCE, SLOW, Jobs, fail_webhooks, finish, run_worker, settled
 
 from redrive.console.pages import recover
-from redrive.domain.actor import Role
+from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -113,6 +113,34 @@ def test_cli_previews_and_recovers_over_the_api(testbed: ConsoleRig) -> None:
     assert (result.code, testbed.app.plans.list()[0].id in result.out) == (8, True)
     testbed.desk.pass_time(SECOND)
     assert testbed.work() == 2
+
+
+@pytest.mark.usefixtures("cli")
+def test_cli_names_the_pause_that_the_recovery_does_not_lift(testbed: ConsoleRig) -> None:
+    fail_webhooks(testbed)
+    for gate in (Gate(GateKind.HANDLER, "webhook"), Gate(GateKind.TENANT, "acme")):
+        testbed.app.operations.pausing.pause(gate, reason="bug")
+    restricted = Actor("eve", Role.ADMIN, tenants=frozenset({"acme"}))
+    preview = testbed.app.plans.preview(Selection(), actor=restricted)
+    assert preview.resume_commands == ("redrive resume --tenant acme --reason fixed",)
+    command = ("recover", "--tenant", "acme", "--resume", *CONFIRM)
+    result = run(*command)
+    assert result.code == 5
+    (suggestion,) = re.findall(r"redrive (resume .*)", result.err)
+    ok(*suggestion.split())
+    ok(*command)
+
+
+@pytest.mark.usefixtures("cli")
+def test_failure_list_suggests_a_command_that_recovers_jobs_with_one_attempt(testbed: ConsoleRig) -> None:
+    jobs = Jobs(testbed)
+    jobs.enqueue("dead", policy=ONCE)
+    run_worker(testbed)
+    jobs.error = None
+    (suggestion,) = re.findall(r"redrive (recover flr_.*)", ok("failures").err)
+    assert "webhook" not in ok(*suggestion.split(), *CONFIRM).err
+    finish(testbed)
+    assert jobs.effects == {"dead": 1}
 
 
 @pytest.mark.promise("cli-dry-run")

@@ -6,7 +6,7 @@ paused for another reason, and recovering one tenant never ends a pause of all w
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Self
 
@@ -15,8 +15,9 @@ from redrive.domain.actor import event_types_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Forbidden, NotFound
 from redrive.ledger.limits import pauses
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import Record
+from redrive.ledger.records import PauseView, Record
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -87,6 +88,17 @@ def find_blocks(tx: Tx, now: int, filters: DeadLetterFilter, actor: str) -> Iter
         if names.get(pause.kind) == pause.name and _may_control(tx, actor, pauses.gate_of(pause)):
             label = f"{pause.kind} {destination_name if pause.kind == 'destination' else pause.name}"
             yield RecoveryBlock(PAUSED, pause.kind, pause.name, label, pause.paused_at, pause.reason)
+
+
+def resume_commands(tx: Tx, blocking: Iterable[PauseView], actor: str) -> Iterator[str]:
+    """Yield the command that ends each pause, unless the actor may not control it or it belongs to an erasure."""
+    if event_types_of(actor) is not None:
+        return
+    names = ScopeFormatter(tx)
+    for pause in blocking:
+        gate = pauses.gate_of(pause)
+        if _may_control(tx, actor, gate) and not pauses.is_erasure_pause(tx, gate, pause.reason):
+            yield f"redrive resume {names.exact_options(gate)} --reason fixed"
 
 
 def _may_control(tx: Tx, actor: str, gate: Gate) -> bool:

@@ -231,7 +231,8 @@ class Plans:
 
         def finish(tx: Tx, now: int) -> RedriveView:
             kind.finish(tx, now, number, preview, target)
-            preview_json = json.dumps({**preview.as_dict(), "died": preview.died})
+            # The plan's readers may not be allowed to see the pauses that its author controls.
+            preview_json = json.dumps({**preview.as_dict(), "died": preview.died, "resume_commands": []})
             tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
             after = audit_facts(
                 digest=preview.digest,

@@ -7,6 +7,7 @@ import shlex
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
+from itertools import islice
 from typing import Any, Final, Self
 
 from redrive.access import lookup
@@ -31,7 +32,7 @@ from redrive.ledger.queries.criteria import (
     ExplicitEmpty,
     refuse_empty,
 )
-from redrive.ledger.records import DeadLetterView, DeliveryView, Record
+from redrive.ledger.records import DeadLetterView, DeliveryView, PauseView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import destinations, foreign_letters, foreign_tasks, message_copies, redrives
@@ -39,7 +40,7 @@ from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
 from redrive.process.argument_types import constructor_reports_wrong_types
-from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
+from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks, resume_commands
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
 from redrive.recovery.task_duplicates import TaskDuplicates
@@ -50,6 +51,7 @@ MAX_LISTED_APPLIED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
 _MAX_COMMAND_IDS: Final = 20
 """Maximum number of delivery IDs in a preview's ``admin_command``, which uses the filters if there are more."""
+_MAX_RESUME_COMMANDS: Final = 5
 _PAGE_SIZE: Final = 1000
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: ExclusionReason.UNDER_WAY,
@@ -194,6 +196,8 @@ class PlanPreview(Record):
     """Warnings about deliveries that would run out of the order of their sequence."""
     chord_members: int = field(default=0, kw_only=True)
     """Number of eligible Celery tasks that belong to a chord, whose callback does not run after a replay."""
+    resume_commands: tuple[str, ...] = field(default=(), kw_only=True)
+    """Commands that end up to five of the pauses that exclude dead letters, in scopes that the user controls."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -356,6 +360,7 @@ class PreviewBuilder:
         self.spent_ids: list[str] = []
         """IDs of the deliveries that have reached the replay limit, up to one more than a command lists."""
         self.generations_needed = 0
+        self.blocking_pauses: dict[int, PauseView] = {}
         self.order_warnings = OrderWarnings()
         self.counts: dict[tuple[str, str], Counter[str]] = {}
         self.exclusions: Counter[ExclusionReason] = Counter()
@@ -508,6 +513,9 @@ class PreviewBuilder:
             order_warnings=tuple(self.order_warnings.texts(self.tx)),
             chord_members=self.chord_members,
             admin_command=self._admin_command() if self.spent_ids else None,
+            resume_commands=tuple(
+                islice(resume_commands(self.tx, self.blocking_pauses.values(), self.actor), _MAX_RESUME_COMMANDS)
+            ),
         )
 
     def _admin_command(self) -> str:
@@ -605,6 +613,9 @@ class PreviewBuilder:
             self.applied.append(dead_letter.delivery)
         elif exclusion is ExclusionReason.IN_DOUBT:
             self.retryable_left_out += retryable
+        elif exclusion is ExclusionReason.PAUSED and self.selection.to is None:
+            blocking = self.active_pauses.for_delivery(dead_letter.handler, dead_letter.destination, dead_letter.tenant)
+            self.blocking_pauses |= {pause.number: pause for pause in blocking}
         elif exclusion is ExclusionReason.GENERATIONS_SPENT:
             self.generations_needed = max(self.generations_needed, replay_count + 1)
             if len(self.spent_ids) <= _MAX_COMMAND_IDS:

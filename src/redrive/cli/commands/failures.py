@@ -92,7 +92,13 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
     elif first.dead or first.can_recover:
         is_fixed = first.state is FailureState.RECOVERED
         condition = "the cause seems fixed; to recover" if is_fixed else "after fixing the cause"
-        session.out.note(f"{condition}, run: redrive recover {first.id}{tenant_option}")
+        recover_command = f"redrive recover {first.id}{tenant_option}" + (" --resume" if first.paused else "")
+        if first.is_imported or first.in_doubt:
+            session.out.note(
+                f"{condition}, check that a second run is safe, then run: {recover_command} --allow-in-doubt"
+            )
+        else:
+            session.out.note(f"{condition}, run: {recover_command}")
 
 
 def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:

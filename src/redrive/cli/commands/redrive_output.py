@@ -244,10 +244,10 @@ def show_preview(
     if DeadLetterCause.IMPORTED in found.causes:
         output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
     elif unsafe_count := found.in_doubt - found.retryable - max(safe_count, error_responses):
-        output.note(
-            f"unknown outcome: {unsafe_count:,} may have taken effect; receivers that do not deduplicate by "
-            "webhook-id may process these twice"
-        )
+        risk = "receivers that do not deduplicate by webhook-id may process these twice"
+        if not all(found.event_types):  # jobs have no event type
+            risk = "a replay may repeat their side effects"
+        output.note(f"unknown outcome: {unsafe_count:,} may have taken effect; {risk}")
     for kind in Ambiguity:
         if count := found.ambiguities.get(kind, 0) - (found.retryable if kind is Ambiguity.EXCEPTION else 0):
             output.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
@@ -263,6 +263,9 @@ def show_preview(
         output.note(f"excluded: {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
         if reason == ExclusionReason.DESTINATION_DISABLED:
             _suggest_resuming_destinations(session, found)
+        if reason == ExclusionReason.PAUSED:
+            for resume_command in found.resume_commands:
+                output.note(f"to end a pause that blocks them, run: {resume_command}")
         if reason == ExclusionReason.APPLIED and found.applied:
             subject = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             delivery_ids = " ".join(found.applied)

@@ -408,7 +408,7 @@ class ScopeWording:
         )
 
     def _options(self, view: GateView) -> str:
-        return self._names.options(view.gate) + (" --as-is" if self._names.is_job_destination(view.gate) else "")
+        return self._names.exact_options(view.gate)
 
     def _why(self, gate: Gate) -> str:
         return "redrive why" if gate.kind is GateKind.ALL else f"redrive why {self._names.options(gate)}"

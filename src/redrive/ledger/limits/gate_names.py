@@ -81,6 +81,10 @@ class ScopeFormatter:
         row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
         return None if row is None else row[0] or None
 
+    def exact_options(self, gate: Gate) -> str:
+        """Return :meth:`options` for a command that could mistake a job destination for a webhook destination."""
+        return self.options(gate) + (" --as-is" if self.is_job_destination(gate) else "")
+
     def options(self, gate: Gate) -> str:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
         if gate.kind is GateKind.ALL:

@@ -23,6 +23,7 @@ from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.recovery.preview import Selection
 from redrive.worker import pool_routes
 
 QUEUE = Gate(GateKind.HANDLER, "django.default")
@@ -92,6 +93,15 @@ class QueueNames(SandboxCase):
         self.box.drain(may_die=True)
         (letter,) = app.operations.dead_letters(DeadLetterFilter(handler=QUEUE.name)).items
         assert (letter.delivery, letter.handler) == (failed.id, flaky.module_path)
+
+    def test_recovery_of_a_task_names_the_pause_of_its_queue(self):
+        flaky.enqueue(1)
+        self.box.drain(may_die=True)
+        app.operations.pausing.pause(QUEUE, reason="test")
+        flaky.enqueue(0)
+        selection = Selection(DeadLetterFilter(handler=flaky.module_path), doubts_settled=True)
+        preview = app.recoveries.preview(selection, resume=True)
+        assert preview.replay.resume_commands == (f"redrive resume --handler {QUEUE.name} --reason fixed",)
 
     def test_correction_must_match_the_parameters_of_its_task(self):
         failed = flaky.enqueue(1)
