@@ -28,7 +28,7 @@ from redrive.domain.delivery import (
 from redrive.domain.envelope import payload_hash
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, Policy
-from redrive.domain.ports import LaneDemand
+from redrive.domain.ports import LaneDemand, ReapResult
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.ledger.lifecycle import holds
@@ -244,8 +244,8 @@ class LedgerHarness:
         for outcome in outcomes:
             self.attempt(outcome, seq)
 
-    def reap(self) -> None:
-        asyncio.run(self.ledger.reap(100, [0.5], ROUTES))
+    def reap(self) -> ReapResult:
+        return asyncio.run(self.ledger.reap(100, [0.5], ROUTES))
 
     # -- operators
 
