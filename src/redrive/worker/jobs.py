@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, Final, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
@@ -39,7 +39,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
-from redrive.logs import IS_SUPERSEDED
+from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
@@ -66,8 +66,14 @@ from redrive.worker.outcomes import (
     signal_for,
 )
 from redrive.worker.stack_capture import capture, task_package
-from redrive.worker.text_log import describe_exception, has_text_log
 from redrive.worker.threads import Threads
+
+if TYPE_CHECKING:
+    from redrive import logs
+    from redrive.worker import text_log
+else:
+    logs = DeferredModule("redrive.logs")
+    text_log = DeferredModule("redrive.worker.text_log")
 
 T = TypeVar("T")
 _log = logging.getLogger("redrive.jobs")
@@ -150,7 +156,7 @@ class JobHandler:
         self.timeout_s = timeout_s
         self.enforces_timeouts = True
         """False in a child process, whose worker enforces them."""
-        self.has_text_log: Callable[[], bool] = has_text_log
+        self.has_text_log: Callable[[], bool] = lambda: text_log.has_text_log()
         """Returns whether the process that records the outcome prints the exception with the failure's line."""
         self.pool = pool
         self.priority = priority
@@ -421,7 +427,7 @@ class JobHandler:
             return context._outcome
         if timed_out:
             stack = capture(exc, self._package)[1]
-            text = describe_exception(exc) if stack and self.has_text_log() else None
+            text = text_log.describe_exception(exc) if stack and self.has_text_log() else None
             return self._passing_on(context, exc, replace(TIMED_OUT, stack=stack, exception_text=text))
         signal, text = exc, None
         if not isinstance(exc, SIGNALS):
@@ -481,7 +487,7 @@ class JobHandler:
         The exception itself is not kept for that line, because its frames may hold a lock on the ledger.
         """
         is_reported = not getattr(context._guard, "interrupted", False)
-        text = describe_exception(exc) if is_reported and self.has_text_log() else None
+        text = text_log.describe_exception(exc) if is_reported and self.has_text_log() else None
         self._log_failure(logging.WARNING, context, message, exc, is_superseded=text is not None)
         if text is not None and is_pool_timeout(exc):
             return text._replace(message=f"{text.message}; {POOL_TIMEOUT_ADVICE}")
@@ -499,7 +505,7 @@ class JobHandler:
         if _log.isEnabledFor(level):
             if exc is not None and is_pool_timeout(exc):
                 message = f"{message}; {POOL_TIMEOUT_ADVICE}"
-            extra = {IS_SUPERSEDED: is_superseded}
+            extra = {logs.IS_SUPERSEDED: is_superseded}
             _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, message, exc_info=exc, extra=extra)
 
     async def _run_confirm(

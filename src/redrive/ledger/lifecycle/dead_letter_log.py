@@ -5,10 +5,15 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from redrive.domain.identity import to_text
-from redrive.logs import IS_SUPERSEDED
+from redrive.process.deferred_import import DeferredModule
+
+if TYPE_CHECKING:
+    from redrive import logs
+else:
+    logs = DeferredModule("redrive.logs")
 
 MAX_LINES_PER_MINUTE: Final = 100
 """Maximum log lines per minute, so that an outage does not flood the log."""
@@ -45,7 +50,7 @@ class DeadLetterLogger:
             count = self._count
         if count <= MAX_LINES_PER_MINUTE:
             delivery = to_text("dlv", delivery_id)
-            extra = {IS_SUPERSEDED: has_failure_line}
+            extra = {logs.IS_SUPERSEDED: has_failure_line}
             last += f", tenant {tenant}" if tenant else ""
             last += f", destination {destination}" if destination else ""
             _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last, extra=extra)
