@@ -86,7 +86,7 @@ def test_json_log_lines_identify_their_delivery(shop: Path) -> None:
     }
     assert by_logger["redrive.jobs"]["error"] == "ValueError"
     assert by_logger["redrive.jobs"]["at"][-1].endswith("shop.py:11 card")
-    assert by_logger["redrive.dead"]["message"].endswith("last handler_error (ValueError)")
+    assert all(fact in by_logger["redrive.dead"]["message"] for fact in ("handler_error", "ValueError", "default"))
 
 
 @pytest.mark.promise("logs-as-json")
