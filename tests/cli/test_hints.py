@@ -98,6 +98,7 @@ def test_warning_about_a_destination_disabled_by_http_410_says_how_many_deliveri
     ok("destination", "add", "orders", local_receiver.url("/ok"), "--allow-http")
     publish(1)
     publish(2)
+    monkeypatch.setattr(logging.getLogger("redrive"), "handlers", [])
     monkeypatch.setattr(logging.getLogger("redrive"), "propagate", True)
     monkeypatch.setattr(logging.getLogger("redrive"), "level", logging.WARNING)
     app = Redrive("sqlite:///redrive.db")
