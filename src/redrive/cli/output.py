@@ -352,8 +352,8 @@ class Output:
             level = logging.CRITICAL
         log = logging.getLogger("redrive")
         # Django and Flask configure logging before a command starts. Keep their handlers for files and services.
-        kept = [handler for handler in log.handlers if type(handler) is not logging.StreamHandler]
-        log.handlers[:] = [self.log_handler(), *kept]
+        app_handlers = [handler for handler in log.handlers if type(handler) is not logging.StreamHandler]
+        log.handlers[:] = [self.log_handler(), *app_handlers]
         log.setLevel(level)
         log.propagate = False
 
