@@ -108,6 +108,15 @@ def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(ha
     assert (result.sample, result.skipped) == ((delayed,), {"dead": 1})
 
 
+def test_bulk_retry_skips_the_jobs_of_a_paused_django_queue(harness: LedgerHarness) -> None:
+    failed_delivery(harness, "mail")
+    harness.change("INSERT INTO @job_options (seq, pool, options) SELECT seq, 'django.emails', '{}' FROM @delivery")
+    Operations(harness.ledger).pausing.pause(Gate(GateKind.HANDLER, "django.emails"), reason="maintenance")
+    result = Bulk(harness.ledger).retry(JOBS, reason="fixed")
+    assert (result.count, result.skipped) == (0, {"paused": 1})
+    harness.change("DELETE FROM @job_options")
+
+
 @pytest.mark.promise("retry-now")
 def test_concurrency_limit_applies_to_bulk_retried_deliveries(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abc"]

@@ -305,7 +305,7 @@ class _BulkRun:
                 skip_reason = "dead" if row.disposition == Disposition.DEAD else "finished"
             elif self._rate:
                 skip_reason = self._schedule(
-                    batch, row, scopes(row.handler, row.destination, row.tenant), now, self._rate
+                    batch, row, scopes(row.handler, row.destination, row.tenant, row.pool), now, self._rate
                 )
             else:
                 skip_reason = "cancelling" if row.cancel_requested else None
@@ -361,8 +361,8 @@ def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
     )
 
 
-def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.GateView]]:
-    """Return a cached function from handler, destination and tenant to their paused, blocked or failing scopes."""
+def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], list[gates.GateView]]:
+    """Return a cached function that lists a delivery's paused, blocked or failing scopes."""
     blocked_scopes = {
         scope.gate: scope
         for scope in gates.list_gates(tx, now)
@@ -370,8 +370,8 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
     }
 
     @cache
-    def scopes(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
-        names = gates.delivery_scopes(tx, handler, destination, tenant) if blocked_scopes else []
+    def scopes(handler: str, destination: str, tenant: str, pool: str | None) -> list[gates.GateView]:
+        names = gates.delivery_scopes(tx, handler, destination, tenant, pool) if blocked_scopes else []
         return [blocked_scopes[name] for name in names if name in blocked_scopes]
 
     return scopes

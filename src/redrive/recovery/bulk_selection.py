@@ -54,6 +54,7 @@ class BulkCandidate(NamedTuple):
     retry_after_until: int
     """End of the delay that the last attempt's receiver or handler requested, or 0."""
     accepted_at: int
+    pool: str | None = None
 
     @property
     def id(self) -> str:
