@@ -108,3 +108,16 @@ def test_policy_check_and_sweep_preview_list_legal_holds_inherited_from_parent_t
         assert any("inherits" in finding.what for finding in app.sweeps.check("replies"))
         (source,) = app.sweeps.impact("replies").holds
     assert (source.table, source.open, source.covered, source.protected) == ("note", 1, 2, 1)
+
+
+@pytest.mark.full_except("sqlite")
+def test_hint_for_a_childs_undeclared_hold_can_be_followed(swept: Swept) -> None:
+    swept.make()
+    swept.do("CREATE TABLE comment (id INTEGER PRIMARY KEY, note INTEGER, legal_hold BOOLEAN)")
+
+    def hints(**options: object) -> list[str]:
+        with swept.app(notes=NOTES | {"children": [{"table": "comment", "column": "note", **options}]}) as app:
+            return [finding.hint for finding in app.sweeps.check("notes") if "comment.legal_hold" in finding.what]
+
+    assert any("children" in hint for hint in hints())
+    assert not any("add it" in hint for hint in hints(holds={"column": "legal_hold"}))

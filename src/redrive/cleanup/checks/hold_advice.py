@@ -57,7 +57,14 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         ]
         for source in dict.fromkeys(sources):
             message = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
-            yield False, message, f"add it to holds in a policy for {table}, which may have enabled = false"
+            yield False, message, f"add it to holds in {_where_to_declare(rows, table)}"
+
+
+def _where_to_declare(rows: Rows, table: str) -> str:
+    for node in rows.graph.nodes:
+        if node.table == table and node.declared:
+            return f"the children entry for {table}" if node.path else "this policy"
+    return f"a policy for {table}, which may have enabled = false"
 
 
 def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
