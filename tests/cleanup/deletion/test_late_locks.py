@@ -255,6 +255,70 @@ def test_keyless_row_is_deleted_after_a_trigger_rewrites_its_links(swept_postgre
         assert not read(db, "SELECT id FROM note UNION SELECT id FROM file")
 
 
+def detach_on(writer: Writer, event: str, table: str) -> None:
+    """Add a trigger that moves file 0 to another note."""
+    writer.execute(f"""
+        CREATE FUNCTION detach() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN
+            UPDATE file SET note = 2 WHERE id = 0;
+            RETURN CASE WHEN TG_TABLE_NAME = ''file'' THEN NULL ELSE NEW END;
+        END';
+        CREATE TRIGGER detach BEFORE {event} ON {table}
+            FOR EACH ROW WHEN (OLD.id = 0 AND pg_trigger_depth() = 0) EXECUTE FUNCTION detach()""")
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+@pytest.mark.parametrize(("action", "statement"), [("delete", "DELETE FROM"), ("set_null", "UPDATE")])
+def test_row_that_a_trigger_detaches_does_not_hide_a_late_row(
+    swept_postgres: Swept, writer: Writer, action: str, statement: str, key: str
+) -> None:
+    policies = create_owned_files(writer, action, key)
+    detach_on(writer, statement.split()[0], "file")
+
+    def add_file(sql: str) -> None:
+        if f'{statement} "public"."file"' in sql:
+            writer.execute("INSERT INTO file VALUES (1, 1, 1)")
+
+    with open_batch(swept_postgres, policies, add_file) as db:
+        assert read(writer, "SELECT id FROM file") == {0, 1}
+        assert read(db, "SELECT id FROM file WHERE note IS NOT NULL") == {0}
+        assert 1 not in read(writer, "SELECT id FROM account FOR NO KEY UPDATE SKIP LOCKED")
+
+
+@pytest.mark.parametrize(
+    ("position", "statement"), [(-2, 'UPDATE "public"."page"'), (-1, 'DELETE FROM "public"."file"')]
+)
+def test_row_that_an_earlier_reset_detaches_does_not_hide_a_late_row(
+    swept_postgres: Swept, writer: Writer, position: int, statement: str
+) -> None:
+    writer.execute(f"{FILES_WITH_PAGES}; INSERT INTO file VALUES (0, 1); INSERT INTO page VALUES (0, 0)")
+    detach_on(writer, "UPDATE", "page")
+    statements = [""]
+
+    def add_file(sql: str) -> None:
+        statements.append(sql)
+        if statement in statements[position]:  # just after the reset, or just before the deletion
+            writer.execute(ADD_FILE_WITH_PAGE)
+
+    with open_batch(swept_postgres, {"notes": with_pages(NOTES, "set_null")}, add_file) as db:
+        assert read(db, "SELECT id FROM page WHERE file IS NULL") == {0, 1}
+        assert not read(db, "SELECT id FROM note")
+
+
+def test_reference_that_replaces_a_detached_one_is_archived(swept_postgres: Swept, writer: Writer) -> None:
+    for table in ("tag", "file"):
+        writer.execute(f"CREATE TABLE {table} (id integer PRIMARY KEY, note integer); INSERT INTO {table} SELECT 0, 1")
+    detach_on(writer, "UPDATE", "tag")
+    children = [{"table": table, "column": "note", "action": "set_null"} for table in ("tag", "file")]
+
+    def add_file(sql: str) -> None:
+        if 'UPDATE "public"."tag"' in sql:
+            writer.execute("INSERT INTO file VALUES (1, 1)")
+
+    with open_batch(swept_postgres, {"notes": {**ARCHIVED, "children": children}}, add_file) as db:
+        assert read(db, "SELECT id FROM file WHERE note IS NULL") == {1}
+        assert 1 in read(db, "SELECT cells[1]::integer FROM redrive_archive_row WHERE source = 'file'::regclass")
+
+
 def test_trigger_that_updates_the_locked_parents_hides_no_child(swept_postgres: Swept, writer: Writer) -> None:
     writer.execute(f"""
         {FILES_WITH_PAGES}; {ADD_FILE_WITH_PAGE}; {ADD_FILE_WITH_PAGE};

@@ -199,9 +199,8 @@ def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.Reuse
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:
     """Return the columns that identify a row whose reference is reset. Raises :class:`ConfigError` if none do."""
-    for key in catalog.row_keys(link.table):
-        if not set(link.columns) <= set(key):
-            return key
+    if key := catalog.reset_key(link.table, link.columns):
+        return key
     raise ConfigError(
         f"{link.table} has no primary key, so a reset of {', '.join(link.columns)} could not be restored",
         param="archive",

@@ -186,6 +186,8 @@ class Node:
     """The foreign keys and declared children by which an archived row can refer to a deleted row."""
     set_null: list[Node] = field(default_factory=list)
     """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
+    reset_key: tuple[str, ...] = ()
+    """For a ``set_null`` child, the columns by which the archive identifies its rows, if there is an archive."""
 
     @property
     def can_be_held(self) -> bool:

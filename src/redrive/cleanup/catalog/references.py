@@ -254,6 +254,10 @@ class SchemaCatalog:
         required_columns = {*self.not_null_columns(table), *self.primary_key(table)}
         return [key for key in self.unique_keys(table) if set(key) <= required_columns]
 
+    def reset_key(self, table: str, reference: Sequence[str]) -> tuple[str, ...]:
+        """Return the columns, if any, that still identify a row after its ``reference`` has been reset."""
+        return next((key for key in self.row_keys(table) if not set(reference) <= set(key)), ())
+
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether the database guarantees that the columns identify one row."""
         return any(set(key) <= set(columns) for key in self.unique_keys(table))

@@ -264,7 +264,9 @@ class _Builder:
                 message = f"{name} cannot be set to NULL, because a foreign key of {key.table} refers to it"
                 raise ConfigError(message, param="children", hint="remove the child, or change that foreign key")
         self._nullified.append(link)
-        node.set_null.append(self._add_altered(node, link))
+        node.set_null.append(referrer := self._add_altered(node, link))
+        if self._policy.archive_us is not None:
+            referrer.reset_key = self._catalog.reset_key(link.table, link.columns)
         self._block_shared_children(node, link.referred)
 
     def _block_shared_children(self, node: Node, referred: tuple[str, ...]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -16,7 +17,7 @@ from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
-from redrive.cleanup.selection.locks import ChildrenChanged
+from redrive.cleanup.selection.locks import ChildrenChanged, LateRows
 from redrive.cleanup.selection.rows import Asked, Rows, key_text, row_key
 from redrive.errors import ConfigError
 
@@ -184,9 +185,8 @@ def _try_removal(
     parameters, child_count = rows.key_parameters(scope, keys), 0
     for node, deletion in zip(rows.graph.deletion_order, rows.child_deletions, strict=True):
         node_archiver = archiver if archiver is not None and archiver.copies(node) else None
-        locked_counts = _prepare_removal(db, rows, node, deletion, parameters, node_archiver)
-        deleted_count = _delete_rows(db, node, deletion, parameters, node_archiver)
-        rows.row_locks.check_counts(db, node, parameters, locked_counts, {node: deleted_count})
+        late_rows = _prepare_removal(db, rows, node, deletion, parameters, node_archiver)
+        deleted_count = late_rows.change(node, partial(_delete_rows, db, node, deletion, parameters, node_archiver))
         if node in rows.rechecks and len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
             return free_keys, 0
         if node in rows.leftovers and db.scalar(rows.leftovers[node], parameters):
@@ -206,14 +206,13 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
 
 def _prepare_removal(
     db: Connection, rows: Rows, node: Node, action: Any, parameters: dict[str, Any], archiver: Archiver | None
-) -> dict[Node, int]:
-    """Lock a node's late rows, then copy and clear the references to its rows. Return the numbers of locked rows."""
-    locked_counts = rows.row_locks.lock_late_rows(db, node, parameters)
+) -> LateRows:
+    """Lock a node's late rows, then copy and clear the references to its rows."""
+    late_rows = LateRows(db, rows.row_locks, node, parameters)
     if archiver is not None:
         archiver.prepare(node, action, parameters)
-    cleared_counts = rows.clear_references(db, node, parameters)
-    rows.row_locks.check_counts(db, node, parameters, locked_counts, cleared_counts)
-    return locked_counts
+    rows.clear_references(db, node, parameters, late_rows)
+    return late_rows
 
 
 def _delete_rows(

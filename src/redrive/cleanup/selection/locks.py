@@ -1,14 +1,15 @@
 """The PostgreSQL row locks that keep a batch's hold tests true until it commits.
 
 Locking a parent keeps out new children only under a foreign key. Without one, "late" rows can arrive at any time. A
-batch locks and counts them just before it changes them. No other transaction can take a locked row away, so a higher
-count afterwards reveals a row that was not locked, and the change is rolled back. Counting needs no key or privilege.
+batch locks and counts them just before each statement that changes them, and that statement counts them again in its
+own snapshot, which excludes the work of its triggers. No other transaction can take a locked row away, so a higher
+count reveals a row that was not locked, and the change is rolled back. Counting needs no key or privilege.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
@@ -18,11 +19,15 @@ from sqlalchemy import Connection, and_
 from redrive.cleanup.catalog.graph import Graph, Node, Owner
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
-from redrive.cleanup.database.columns import condition
+from redrive.cleanup.database.columns import TEXT, condition
 from redrive.cleanup.legal_holds.conditions import Conditions
 
 MAX_CHAIN_REPEATS: Final = 10
 """How often a batch locks the owners of further late rows before it gives up, because new holds wait meanwhile."""
+
+_COUNT_SETTING: Final = sa.literal_column("'redrive.late_rows'", TEXT)
+_LAST_COUNT: Final = sa.select(sa.cast(sa.func.current_setting(_COUNT_SETTING), sa.BigInteger))
+"""Reads the count that the last statement with :meth:`RowLocks.counting_tests` has saved."""
 
 
 class ChildrenChanged(Exception):
@@ -39,7 +44,7 @@ class LateLocks(NamedTuple):
     """The statements that lock the late rows which one node's deletion changes."""
 
     rows: dict[Node, sa.Select[Any]]
-    """Lock and count the node's rows, then those that refer to them."""
+    """Lock the node's rows, then those that refer to them. Each selects the number of rows per identity."""
     owners: list[sa.Select[Any]]
 
 
@@ -67,12 +72,12 @@ class RowLocks:
 
     @cached_property
     def late(self) -> dict[Node, LateLocks]:
-        """For each node, the statements of :meth:`lock_late_rows`. There are none if all links have foreign keys."""
+        """For each node, the statements of :class:`LateRows`. There are none if all links have foreign keys."""
         graph, locks = self._graph, {}
         for node in graph.nodes:
             nodes = [near for near in dict.fromkeys([node, *node.altered, *node.set_null]) if near in graph.late_nodes]
             locks[node] = LateLocks(
-                {late: lock_query(*self._rows_of(late, lock_path=True)) for late in nodes},
+                {late: self._late_lock(late) for late in nodes},
                 lock_owners(graph, [self._origin(late, *self._rows_of(late)) for late in nodes]),
             )
         return locks
@@ -83,29 +88,29 @@ class RowLocks:
         if not acquire_locks(db, lock, parameters, MAX_CHAIN_REPEATS if late_nodes else None):
             raise ChildrenChanged(*late_nodes)
 
-    def lock_late_rows(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[Node, int]:
-        """Take the locks that deleting a node's rows still needs, and return the numbers of locked rows."""
-        counts = {late: db.execute(lock, parameters).scalar_one() for late, lock in self.late[node].rows.items()}
-        for lock in self.late[node].owners:
-            self.acquire(db, lock, parameters)
-        return counts
-
-    def check_counts(
-        self,
-        db: Connection,
-        node: Node,
-        parameters: dict[str, Any],
-        locked: Mapping[Node, int],
-        changed: Mapping[Node, int],
-    ) -> None:
-        """Raise :class:`ChildrenChanged` if the ``changed`` and the remaining rows outnumber the ``locked`` ones."""
-        for late, lock in self.late[node].rows.items():
-            if late in changed and changed[late] + db.execute(lock, parameters).scalar_one() > locked[late]:
-                raise ChildrenChanged(late)
+    def counting_tests(self, node: Node) -> list[Test]:
+        """Return the test, which is always true, with which a statement saves the number of late rows that it sees."""
+        if node not in self._graph.late_nodes:
+            return []
+        table, row_filter = self._rows_of(node)
+        saved_count = sa.func.set_config(_COUNT_SETTING, sa.cast(sa.func.count(), TEXT), sa.true())
+        query = sa.select(saved_count).select_from(table).where(row_filter).correlate(None)
+        return [query.scalar_subquery().is_not(None)]
 
     def for_ancestors(self, node: Node, table: sa.FromClause, which: Test) -> list[sa.Select[Any]]:
         """Return the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
         return lock_owners(self._graph, [self._origin(node, table, which)])
+
+    def _late_lock(self, node: Node) -> sa.Select[Any]:
+        """Build the statement that locks late rows, and counts them by the values that resets of references rely on."""
+        table, row_filter = self._rows_of(node, lock_path=True)
+        links = [referrer.path[-1] for referrer in node.set_null]
+        if links and self._graph.policy.archive_us is not None:
+            links = [link for link in self._graph.nullified if link.parent == node.table]
+        names = dict.fromkeys([*node.reset_key, *(name for link in links for name in link.referred)])
+        identity = sa.cast(sa.func.row(*(table.c[name] for name in names)), TEXT).label("identity")
+        locked_rows = sa.select(identity).select_from(table).where(row_filter).with_for_update().subquery()
+        return sa.select(locked_rows.c.identity, sa.func.count().label("total")).group_by(locked_rows.c.identity)
 
     def _rows_of(self, node: Node, *, lock_path: bool = False) -> tuple[sa.TableClause, Test]:
         """Return a child node's table, and the test for its rows that belong to the swept rows."""
@@ -121,6 +126,37 @@ class RowLocks:
             paths += [owner.path, *(owner.path + path.steps for path in self._graph.tenant_paths(owner))]
         query = sa.select().select_from(table).where(which).correlate(None)
         return WalkOrigin(table, query, [Owner(path, ()) for path in paths])
+
+
+class LateRows:
+    """Locks the late rows that deleting one node's rows changes: its ``set_null`` children, and then its own."""
+
+    def __init__(self, db: Connection, locks: RowLocks, node: Node, parameters: dict[str, Any]) -> None:
+        self._db, self._locks, self._node, self._parameters = db, locks, node, parameters
+        self._locked = self._lock(locks.late[node].rows)
+        self._may_have_run_triggers = False
+
+    def change(self, node: Node, run_statement: Callable[[], int]) -> int:
+        """Run the statement that deletes or clears a node's rows, and return its row count.
+
+        Raises :class:`ChildrenChanged` if it may have changed a row that was not locked in time.
+        """
+        locked = self._locked.get(node)
+        if locked is not None and self._may_have_run_triggers:  # a trigger can detach a row, or change its owner
+            locked = self._lock(self._locked if node is self._node else [node])[node]
+            if locked - self._locked[node]:  # the references of a new row have not been copied or cleared
+                raise ChildrenChanged(node)
+        row_count, self._may_have_run_triggers = run_statement(), True
+        if locked is not None and row_count and self._db.execute(_LAST_COUNT).scalar_one() > locked.total():
+            raise ChildrenChanged(node)
+        return row_count
+
+    def _lock(self, nodes: Iterable[Node]) -> dict[Node, Counter[str]]:
+        db, statements = self._db, self._locks.late[self._node]
+        counts = {node: db.execute(statements.rows[node], self._parameters).all() for node in nodes}
+        for lock in statements.owners:
+            self._locks.acquire(db, lock, self._parameters)
+        return {node: Counter({row.identity: row.total for row in rows}) for node, rows in counts.items()}
 
 
 def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any], max_repeats: int | None = None) -> bool:

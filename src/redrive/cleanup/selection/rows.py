@@ -9,7 +9,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property, wraps
+from functools import cached_property, partial, wraps
 from typing import Any, Final, NoReturn, Self
 
 import sqlalchemy as sa
@@ -38,7 +38,7 @@ from redrive.cleanup.database.columns import (
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
-from redrive.cleanup.selection.locks import RowLocks
+from redrive.cleanup.selection.locks import LateRows, RowLocks
 from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
 
@@ -152,7 +152,8 @@ class Rows:
         deletions = []
         for node in self.graph.deletion_order:
             table, row_filter = self.descendants(node)
-            deletions.append(sa.delete(table).where(row_filter, *self._safe_cascade_tests(node, table)))
+            tests = [row_filter, *self._safe_cascade_tests(node, table), *self.row_locks.counting_tests(node)]
+            deletions.append(sa.delete(table).where(*tests))
         return deletions
 
     def descendants(self, node: Node) -> tuple[sa.TableClause, Test]:
@@ -208,12 +209,21 @@ class Rows:
         for referrer in (referrer for node in self.graph.nodes for referrer in node.set_null):
             table, row_filter = self._descendants_of(referrer, self._locked_rows_filter(referrer))
             nulls = dict.fromkeys(referrer.path[-1].cleared, sa.null())
-            updates[referrer] = sa.update(table).where(row_filter).values(nulls)
+            tests = [row_filter, *self.row_locks.counting_tests(referrer)]
+            updates[referrer] = sa.update(table).where(*tests).values(nulls)
         return updates
 
-    def clear_references(self, db: Connection, node: Node, parameters: dict[str, Any]) -> dict[Node, int]:
-        """Clear and count the references of a node's ``set_null`` children, just before deleting the node's rows."""
-        return {child: db.execute(self.reference_updates[child], parameters).rowcount for child in node.set_null}
+    def clear_references(
+        self, db: Connection, node: Node, parameters: dict[str, Any], late_rows: LateRows | None = None
+    ) -> None:
+        """Clear the references of a node's ``set_null`` children, just before deleting the node's rows."""
+
+        def clear(referrer: Node) -> int:
+            return db.execute(self.reference_updates[referrer], parameters).rowcount
+
+        late_rows = late_rows or LateRows(db, self.row_locks, node, parameters)
+        for referrer in node.set_null:
+            late_rows.change(referrer, partial(clear, referrer))
 
     def _locked_rows_filter(self, node: Node) -> Test:
         """Match the swept rows in the ``keys`` parameter, which the batch has locked, for a statement on ``node``.
