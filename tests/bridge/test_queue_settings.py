@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -130,3 +131,22 @@ def test_bare_numbers_in_a_queue_retry_policy_are_seconds() -> None:
 def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> None:
     assert runs_user_code("queue.orders", "")
     assert not runs_user_code("queue.orders", "orders")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [STREAM, BULLMQ], ids=["stream", "bullmq"])
+def test_redis_is_imported_before_its_submodules_so_that_threads_cannot_deadlock(options: dict[str, str]) -> None:
+    program = f"""
+import sys
+from redrive import Redrive
+from redrive.bridge.adapters import open_broker
+
+def check_order(event, arguments):
+    if event == "import" and arguments[0].startswith("redis."):
+        assert "redis" in sys.modules, arguments[0]
+
+assert "redis" not in sys.modules
+sys.addaudithook(check_order)
+open_broker(Redrive(queues=dict(orders={options})).queues["orders"])
+"""
+    assert subprocess.run([sys.executable, "-c", program], check=False, timeout=60).returncode == 0

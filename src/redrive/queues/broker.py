@@ -32,6 +32,8 @@ class TicketBroker:
         url = BrokerUrl.parse(mechanism)
         self.where = url.where
         try:
+            if url.kind == "redis":
+                importlib.import_module("redis")  # threads deadlock if they begin its import with different submodules
             adapter = importlib.import_module(f"redrive.queues.{url.kind}")
         except ModuleNotFoundError as exc:
             raise ConfigError(

@@ -27,6 +27,8 @@ def open_broker(settings: QueueSettings) -> Broker:
         return provided
     try:
         with fork.FORK_LOCK:
+            if settings.kind in ("bullmq", "redis-stream"):
+                import_module("redis")  # threads deadlock if they begin its import with different submodules
             module = import_module(f"{__name__}.{settings.kind.replace('-', '_')}")
     except ModuleNotFoundError as error:
         extra = KINDS[settings.kind].extra
