@@ -22,6 +22,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Forbidden, InvalidInput, NotFound
+from redrive.insight.missing_handlers import check_handlers
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -339,3 +340,20 @@ def test_check_reports_jobs_and_schedules_of_a_renamed_task(
         ok(*found["handlers"]["advice"].partition("run: redrive ")[2].split(), "--yes", *ledger)
         app.tenant_schedules.delete("monthly")
         assert warnings() == {}
+
+
+def test_check_does_not_advise_cancelling_the_jobs_of_an_application_that_shares_a_handler(url: str) -> None:
+    advice = []
+    with Redrive(url, environment="test") as app:
+        app.handler("ship")(lambda ctx, payload: None)
+
+        @app.handler("shared")
+        def check_other_application(ctx, payload):
+            advice.extend(result.advice for result in check_handlers(app.ledger, lambda: ["shared"]))
+
+        app.init()
+        app.enqueue("ship", key=UNIQUE, delay="1h")
+        app.enqueue("shared", key=UNIQUE)
+        app.run(burst=True)
+        check_other_application(None, None)
+    assert ["redrive cancel" in text for text in advice] == [False, True]

@@ -49,10 +49,10 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
         restore = f'{suggestion} if it was renamed, register the old name too, with @app.task(name="{name}")'.strip()
         if name in pending:
             counts = f"{backlog.waiting} waiting" + (f" and {backlog.held} held" if backlog.held.count else "")
-            cancel = f"redrive cancel --handler {name} --reason TEXT"
-            yield warning(
-                "handlers", f"{name}: {counts}, but {problem}", f"{restore}; if it was removed, run: {cancel}"
-            )
+            advice = f"{restore}; if it was removed, run: redrive cancel --handler {name} --reason TEXT"
+            if any(name in handlers for handlers in workers):
+                advice = f"a running worker has it, so ignore this if it belongs to another application; {restore}"
+            yield warning("handlers", f"{name}: {counts}, but {problem}", advice)
         if name in scheduled:
             advice = f"{restore}; or change or delete the schedules, which redrive schedule list shows"
             yield warning("schedules", f"{name}: tenants' schedules run it, but {problem}", advice)
