@@ -35,6 +35,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.recovery.resend import Resend
+from redrive.testing import Sandbox
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices
@@ -96,6 +97,17 @@ def test_only_the_declared_service_reaches_its_private_address(saas, cli, tmp_pa
     cli("[services]")
     with pytest.raises(ForbiddenAddress):
         saas.app.destinations.update("jobs", replace(settings, url=saas.hooks.url("/admin")))
+
+
+@on_sqlite
+@pytest.mark.usefixtures("cli")
+def test_sandbox_does_not_apply_the_services_that_a_command_has_read(saas):
+    app = Redrive(saas.url)
+    app._services = services = parse(JOBS)
+    with Sandbox(app) as sandbox:
+        sandbox.drain()
+        assert not app.publish("jobs.a", {}, event_id="a").deliveries
+    assert app._services is services
 
 
 def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, cli, monkeypatch):

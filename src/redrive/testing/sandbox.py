@@ -165,6 +165,7 @@ class Sandbox(ReportsWrongTypes):
         app.environment = ENVIRONMENT
         app.worker_settings = replace(app.worker_settings, solo_children=0)
         app.mechanism = DATABASE
+        app._services = None  # a command may have read real services from redrive.toml
         app.add_queues(
             {
                 name: replace(queue_settings, sandboxed=True, consume=None, auto_import=False)
@@ -436,6 +437,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "url",
     "environment",
     "mechanism",
+    "_services",
     "_worker",
     "_clock",
     "_random",
