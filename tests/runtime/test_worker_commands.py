@@ -139,7 +139,7 @@ def test_worker_processes_split_the_jobs_and_exit_when_idle(folder: Path) -> Non
         enqueue(folder, "hang", "0", str(number))
     result = call("worker", "--processes", "2", "--slots", "1", "--until-idle", cwd=folder, HANG_PROCESSES="2")
     assert result.code == 0
-    assert result.err.startswith("redrive worker: 2 processes, each: sqlite:///redrive.db")
+    assert result.err.count("redrive worker: 2 processes, each: sqlite:///redrive.db") == 1
     assert len(pids_of(folder)) == 2
     assert counts(folder)["delivered"] == 4
 
