@@ -150,6 +150,7 @@ FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.CONNECT: "was unreachable",
     Category.TLS: "failed the TLS handshake",
     Category.PROXY: "was unreachable through the proxy",
+    Category.FORBIDDEN_ADDRESS: "was blocked by a worker's address rules (forbidden_address)",
     Category.TIMEOUT_UNSENT: "timed out before the request was sent",
     Category.TIMEOUT_SENT: "did not respond in time",
     Category.CONNECTION_LOST: "dropped the connection",

@@ -68,7 +68,7 @@ def check_schema_version(known: Sequence[SchemaMigration], version: int) -> Iter
 def check_retention(rules: RetentionRules | None) -> CheckResult:
     """Report the ledger retention periods and the resulting deduplication window."""
     if rules is None or rules.shortest is None:
-        return ok("retention", f"off: nothing is deleted; {RetentionRules().window}")
+        return ok("retention", f"off: workers with these settings delete nothing; {RetentionRules().window}")
     return ok("retention", f"{rules}; {rules.window}")
 
 
