@@ -15,6 +15,7 @@ _SYNC = (
     "[('sync', 'ambiguous', 'handler_error'), ('sync', '%s', 'handler_error'), "
     "('sync', 'permanent', 'payload_invalid')]"
 )
+_DEAD_CHARGE = "dlv_6770e4p5np6qzqnamxm9s0k0c4"
 ON_PURPOSE = {
     "`redrive status -o json`: accepted was 32, and is {'count': 32, 'more': False}": "0.2.0 counts to a bound",
     f"`python orders.py`: its answer[42] was {f'invoice large dead 2 False {_TWICE}'!r}, "
@@ -35,6 +36,21 @@ ON_PURPOSE = {
     **dict.fromkeys(
         (f"--tenant globex -o json`: {part}[0].state was 'inactive', and is 'failing'" for part in ("items", "totals")),
         "a dead letter that stops a sequence is not inactive",
+    ),
+    **dict.fromkeys(
+        (
+            "`python seed.py -o json`: its answer[0].count was 1, and is 2",
+            "`python seed.py -o json`: its answer[0].waiting was 1, and is 2",
+            f"--include-retryable --tenant globex\", 'delivery': '{_DEAD_CHARGE}'}}]",
+            *(f"health.{part}[1].severity was 'warning', and is 'incident'" for part in ("totals", "blockers")),
+            *(f"health.{part}[1].scope was 'tenant', and is 'handler'" for part in ("totals", "blockers")),
+            "health.blockers[1].id was 'blk_dddbaaacdc62c5dd', and is 'blk_e01827a641ba479c'",
+            "health.blockers[1].name was 'globex', and is 'charge'",
+            "health.blockers[1].command was 'redrive failures --tenant globex', and is \"redrive recover --handler "
+            "charge --category rejected --error - --location 'shop.py:40 in charge' --tenant globex\"",
+            f"health.blockers[1].delivery was None, and is '{_DEAD_CHARGE}'",
+        ),
+        "a new dead letter is an incident",
     ),
     "max_attempts was 8, and is 24": _WEEKEND,
     "policy.max_age was 259200000000, and is 604800000000": _WEEKEND,
