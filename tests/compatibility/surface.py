@@ -286,7 +286,7 @@ def default_expression(value: Any) -> str:
         return repr(type(value)(RawRepr(default_expression(element)) for element in value))
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return repr(value)
-    name = str(getattr(value, "__name__", f"{type(value).__name__}()")).replace("<lambda>", "...")
+    name = str(getattr(value, "__name__", f"{type(value).__name__}()"))
     renames = RENAMED.get(getattr(value, "__module__", ""), {})
     return next((old for old, new in renames.items() if new == name and "." not in old), name)
 

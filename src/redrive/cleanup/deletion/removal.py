@@ -211,7 +211,7 @@ def _prepare_removal(
     late_rows = LateRows(db, rows.row_locks, node, parameters)
     if archiver is not None:
         archiver.prepare(node, action, parameters)
-    rows.clear_references(db, node, parameters, late_rows)
+    rows.clear_references(db, node, parameters, late_rows.change)
     return late_rows
 
 

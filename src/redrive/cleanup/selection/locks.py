@@ -21,6 +21,7 @@ from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
 from redrive.cleanup.database.columns import TEXT, condition
 from redrive.cleanup.legal_holds.conditions import Conditions
+from redrive.process.shared_objects import create_dicts
 
 MAX_CHAIN_REPEATS: Final = 10
 """How often a batch locks the owners of further late rows before it gives up, because new holds wait meanwhile."""
@@ -28,6 +29,7 @@ MAX_CHAIN_REPEATS: Final = 10
 _COUNT_SETTING: Final = sa.literal_column("'redrive.late_rows'", TEXT)
 _LAST_COUNT: Final = sa.select(sa.cast(sa.func.current_setting(_COUNT_SETTING), sa.BigInteger))
 """Reads the count that the last statement with :meth:`RowLocks.counting_tests` has saved."""
+create_dicts(globals())
 
 
 class ChildrenChanged(Exception):
@@ -101,7 +103,7 @@ class RowLocks:
         """Return the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""
         return lock_owners(self._graph, [self._origin(node, table, which)])
 
-    def _late_lock(self, node: Node) -> sa.Select[Any]:
+    def _late_lock(self, node: Node) -> Any:
         """Build the statement that locks late rows, and counts them by the values that resets of references rely on."""
         table, row_filter = self._rows_of(node, lock_path=True)
         links = [referrer.path[-1] for referrer in node.set_null]

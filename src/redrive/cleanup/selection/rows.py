@@ -214,16 +214,23 @@ class Rows:
         return updates
 
     def clear_references(
-        self, db: Connection, node: Node, parameters: dict[str, Any], late_rows: LateRows | None = None
+        self,
+        db: Connection,
+        node: Node,
+        parameters: dict[str, Any],
+        run: Callable[[Node, Callable[[], int]], int] | None = None,
     ) -> None:
-        """Clear the references of a node's ``set_null`` children, just before deleting the node's rows."""
+        """Clear the references of a node's ``set_null`` children, just before deleting the node's rows.
+
+        If the late rows are locked already, ``run`` is their :meth:`LateRows.change`.
+        """
 
         def clear(referrer: Node) -> int:
             return db.execute(self.reference_updates[referrer], parameters).rowcount
 
-        late_rows = late_rows or LateRows(db, self.row_locks, node, parameters)
+        run = run or LateRows(db, self.row_locks, node, parameters).change
         for referrer in node.set_null:
-            late_rows.change(referrer, partial(clear, referrer))
+            run(referrer, partial(clear, referrer))
 
     def _locked_rows_filter(self, node: Node) -> Test:
         """Match the swept rows in the ``keys`` parameter, which the batch has locked, for a statement on ``node``.
