@@ -134,12 +134,20 @@ def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [STREAM, BULLMQ], ids=["stream", "bullmq"])
-def test_redis_is_imported_before_its_submodules_so_that_threads_cannot_deadlock(options: dict[str, str]) -> None:
+@pytest.mark.parametrize(
+    "statement",
+    [
+        *(f"open_broker(Redrive(queues=dict(orders={options})).queues['orders'])" for options in (STREAM, BULLMQ)),
+        "TicketBroker('redis://127.0.0.1:1/0', 'test')",
+    ],
+    ids=["stream", "bullmq", "mechanism"],
+)
+def test_redis_is_imported_before_its_submodules_so_that_threads_cannot_deadlock(statement: str) -> None:
     program = f"""
 import sys
 from redrive import Redrive
 from redrive.bridge.adapters import open_broker
+from redrive.queues.broker import TicketBroker
 
 def check_order(event, arguments):
     if event == "import" and arguments[0].startswith("redis."):
@@ -147,6 +155,6 @@ def check_order(event, arguments):
 
 assert "redis" not in sys.modules
 sys.addaudithook(check_order)
-open_broker(Redrive(queues=dict(orders={options})).queues["orders"])
+{statement}
 """
     assert subprocess.run([sys.executable, "-c", program], check=False, timeout=60).returncode == 0
