@@ -20,6 +20,7 @@ from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.erasure.engine import TenantEraser
 from redrive.insight.failures import snapshot
 from redrive.ledger.lifecycle.worker_report import store_report
+from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock, Sandbox
@@ -269,6 +270,12 @@ def retention(scene):
     return lambda: scene.count("delivery") == 0
 
 
+def retention_periods(scene):
+    app = scene.open(retention={"delivered": "1d"})
+    scene.monkeypatch.setattr("redrive.runtime.runner._record_retention", lambda app: None)
+    return lambda: app.retention in read_periods(app.ledger)
+
+
 def erasures(scene):
     app = scene.open()
     app.enqueue("job", key=1, tenant="acme", delay="1d")
@@ -306,6 +313,7 @@ CASES = {
     DutyKind.FAILURES: Case(failures, False),
     DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
     DutyKind.ERASURES: Case(erasures, True, ("child", "relay")),
+    DutyKind.RETENTION_PERIODS: Case(retention_periods, False),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
     DutyKind.REPAIRS: Case(repairs, False),
 }

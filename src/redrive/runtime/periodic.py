@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
-from redrive.domain.units import DAY
+from redrive.domain.units import DAY, SECOND
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
+from redrive.ledger.maintenance.shared_retention import REFRESH_US, longest_periods, read_periods, record_periods
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.maintenance.swept_databases import read_locations
 from redrive.ledger.statements import sql
@@ -130,6 +131,9 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
     elif DutyKind.ARCHIVES.roles & host.roles and read_locations(app.ledger):
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(partial(_expire_leftover_archives, app)))
+    if app.has_explicit_retention and (rules := app.retention) is not None:
+        record = _housekeeping(lambda stop: record_periods(app.ledger, rules, app.job_handlers))
+        yield FunctionDuty(DutyKind.RETENTION_PERIODS, REFRESH_US / SECOND, record)
     # A sandbox keeps every delivery for the test's assertions.
     if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
         yield _Retention(app)
@@ -338,7 +342,7 @@ class _Retention(Duty):
             rules = self._app.retention  # default rules may have been withdrawn since the worker started
             if rules is None or not try_acquire_turn(self._app.ledger, "retention", RETENTION_TURN_S):
                 return IDLE
-            purge = purge_in_steps(self._app.ledger, rules)
+            purge = purge_in_steps(self._app.ledger, longest_periods(rules, read_periods(self._app.ledger)))
         started_at = time.monotonic()
         for _ in purge:
             if (elapsed_s := time.monotonic() - started_at) >= _PURGE_SLICE_S or stop.is_set():

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
+from redrive.ledger.maintenance.shared_retention import check_periods, read_periods, record_periods
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
@@ -394,7 +395,11 @@ def _warn_of_address_rules(app: Application) -> None:
 
 def _record_retention(app: Application) -> None:
     """Keep processes that lack this worker's retention settings from deleting deliveries that this worker keeps."""
-    if app.has_explicit_retention:
+    rules = app.retention
+    if rules is not None and app.has_explicit_retention:
+        record_periods(app.ledger, rules, app.job_handlers)
         app.ledger.transact_sync(record_explicit_rules, "maintenance")
-    elif (rules := app.retention) is not None:
+    elif rules is not None:
         app.ledger.transact_sync(partial(update_default_rules, rules=rules), "maintenance")
+    for finding in check_periods(rules, read_periods(app.ledger, except_handlers=app.job_handlers)):
+        _log.warning("%s; %s", finding.value, finding.advice)

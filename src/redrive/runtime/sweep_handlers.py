@@ -30,6 +30,7 @@ from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.maintenance.shared_retention import longest_periods, read_periods
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.runtime.task_defaults import register_built_in
@@ -191,7 +192,7 @@ class CleanupPolicies(ReportsWrongTypes):
                 self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting"
             )
         try_acquire_turn(self._app.ledger, "retention", 0)  # records the time of this run
-        purge(self._app.ledger, rules, between=sleep_between_batches)
+        purge(self._app.ledger, longest_periods(rules, read_periods(self._app.ledger)), between=sleep_between_batches)
 
     def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:
         """Build the delivery of an ``after_delete`` job."""

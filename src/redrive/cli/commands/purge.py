@@ -11,7 +11,8 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gate_names
-from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts
+from redrive.ledger.maintenance.shared_retention import check_periods, longest_periods, read_periods
+from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules
 
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
@@ -32,6 +33,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
     are never deleted. A deleted delivery with a key leaves a tombstone, so that the key is still deduplicated.
+    Another application's longer periods apply too, unless you pass --retention.
 
     Example: redrive ledger purge --retention delivered=90d --dry-run
     """
@@ -48,6 +50,8 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
         )
     if not dry_run:
         session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.list_tenants))
+    if session.settings.origin("retention") != "flag --retention":
+        rules = _with_other_applications(session, rules)
     result = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
     if not session.out.is_table:
         session.out.document({**result.as_dict(), "rules": rules.as_dict()})
@@ -56,6 +60,17 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
     if result.more:
         session.out.note("stopped at the limit; more remain to be deleted")
     return 0
+
+
+def _with_other_applications(session: CliSession, rules: RetentionRules) -> RetentionRules:
+    """Lengthen ``rules`` to the periods of the other applications that share the ledger."""
+    if longest_periods(rules, read_periods(session.app().ledger)) == rules:
+        return rules
+    session.import_app()  # the longer periods may be this application's earlier ones
+    others = read_periods(session.app().ledger, except_handlers=session.app().job_handlers)
+    for finding in check_periods(rules, others):
+        session.out.note(f"warning: {finding.value}; to override them, pass --retention")
+    return longest_periods(rules, others)
 
 
 def _report_no_retention(session: CliSession) -> None:

@@ -305,6 +305,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
+    from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
     from redrive.ledger.stats import rollback
     from redrive.webhooks.secret_checks import check_expiry
     from redrive.webhooks.stored_secrets import check_keys
@@ -321,6 +322,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     findings += check_binding(session)
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
+            findings += check_periods(retention, read_periods(app.ledger))
             findings += check_storage(app.ledger, retention)
             findings += check_pools(app.ledger)
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):

@@ -1,0 +1,101 @@
+"""Reconciles the retention periods of the applications that share a ledger.
+
+A purge covers the whole ledger, so it applies the longest of the periods that workers have recorded. Applications have
+no names, so a worker records its periods under each of its handlers. A later deployment of those handlers replaces the
+records, and another application does not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import fields
+from typing import Final, NamedTuple
+
+from redrive.domain.handlers import SWEEPS, WEBHOOK
+from redrive.domain.units import DAY, MINUTE
+from redrive.ledger.base import Ledger
+from redrive.ledger.checks import CheckResult, warning
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules
+from redrive.ledger.tx import Tx
+
+REFRESH_US: Final = 5 * MINUTE
+_REPLACEABLE_US: Final = 3 * REFRESH_US
+"""The age at which a record no longer belongs to a running worker."""
+_EXPIRY_US: Final = 30 * DAY
+"""How long the periods of a stopped application still apply."""
+_PREFIX: Final = "retention periods|"
+
+
+class _PeriodRecord(NamedTuple):
+    key: str
+    seen_at: int
+    rules: str
+    handler: str
+
+
+def record_periods(ledger: Ledger, rules: RetentionRules, handlers: Iterable[str]) -> None:
+    """Record that a worker with ``handlers`` is running with ``rules``, and delete outdated records. Blocks."""
+    own_handlers = _identifying_handlers(handlers)
+    own_keys = {f"{_PREFIX}{rules}|{handler}" for handler in own_handlers}
+
+    def write(tx: Tx, now: int) -> None:
+        records = _read_records(tx)
+        fresh_keys = {record.key for record in records if now - record.seen_at < REFRESH_US}
+        outdated_keys = {
+            record.key
+            for record in records
+            if now - record.seen_at >= (_REPLACEABLE_US if record.handler in own_handlers else _EXPIRY_US)
+        }
+        for key in sorted((own_keys - fresh_keys) | outdated_keys):  # one lock order for all workers
+            if key in own_keys:
+                tx.post(sql("maintenance_set"), (key, now))
+            else:
+                tx.post(sql("maintenance_forget"), (key,))
+
+    ledger.transact_sync(write, "maintenance")
+
+
+def read_periods(ledger: Ledger, except_handlers: Iterable[str] | None = None) -> dict[RetentionRules, str]:
+    """Return the recorded periods, each with one handler of its workers. Blocks."""
+    ignored_handlers = set() if except_handlers is None else _identifying_handlers(except_handlers)
+    records, expired_by = ledger.read_sync(_read_records), ledger.estimate() - _EXPIRY_US
+    handlers = {
+        record.rules: record.handler
+        for record in records
+        if record.seen_at > expired_by and record.handler not in ignored_handlers
+    }
+    return {RetentionRules.parse(text): handler for text, handler in handlers.items()}
+
+
+def longest_periods(rules: RetentionRules, others: Collection[RetentionRules]) -> RetentionRules:
+    """Return rules that delete only the records that ``rules`` and all ``others`` would delete."""
+    longest: dict[str, int | None] = {}
+    for field in fields(rules):
+        periods = [getattr(candidate, field.name) for candidate in (rules, *others)]
+        longest[field.name] = None if None in periods else max(periods)
+    if all(longest[state.label] is None for state in FINAL_STATES):
+        return RetentionRules(identity=None)
+    return RetentionRules(**longest)
+
+
+def check_periods(rules: RetentionRules | None, recorded: dict[RetentionRules, str]) -> Iterator[CheckResult]:
+    """Report the recorded periods that differ from ``rules``, which are those of this process."""
+    for other, handler in recorded.items():
+        if other == rules or (rules is None and other.shortest is None):
+            continue
+        effect = "they apply to the whole ledger" if rules is None else "the longest of each applies"
+        yield warning(
+            "shared retention",
+            f"workers with handler {handler} have other retention periods ({other}), and {effect}",
+            "set the same retention in every application that uses this ledger",
+        )
+
+
+def _identifying_handlers(handlers: Iterable[str]) -> set[str]:
+    return set(handlers) - {*SWEEPS, WEBHOOK} or {WEBHOOK}
+
+
+def _read_records(tx: Tx) -> list[_PeriodRecord]:
+    rows = tx.rows(sql("maintenance_jobs"), (f"{_PREFIX}%",))
+    return [_PeriodRecord(key, seen_at, *key.removeprefix(_PREFIX).split("|", 1)) for key, seen_at in rows]

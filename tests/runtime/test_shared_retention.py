@@ -1,0 +1,89 @@
+"""An application's retention never deletes the history that another application in the same ledger keeps."""
+
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from tests.support.cli_rig import ok, run
+from tests.support.fleet_support import execute
+
+from redrive import Redrive, WorkerSettings
+from redrive.testing import Clock
+
+pytestmark = pytest.mark.slow
+LEDGER_SWEEP = {"tidy": {"cron": "@hourly", "handler": "sweep", "payload": {"policy": "ledger"}}}
+
+
+@pytest.fixture
+def clock():
+    return Clock(datetime.now(UTC) - timedelta(days=2))  # commands read the real time
+
+
+@pytest.fixture
+def deploy(url, clock):
+    """Return a function that starts an application with one handler, and finishes one job."""
+
+    def start(handler, retention, **options):
+        worker = WorkerSettings(slots=2, solo_children=0)
+        app = stack.enter_context(Redrive(url, clock=clock, retention=retention, worker=worker, **options))
+        app.handler(handler)(lambda context, payload: None)
+        app.init()
+        app.enqueue(handler, key=1)
+        app.run(burst=True)
+        return app
+
+    with ExitStack() as stack:
+        yield start
+
+
+def count_jobs(url):
+    return execute(url, "SELECT count(*) FROM {s}delivery WHERE handler <> 'sweep'")[0][0]
+
+
+@pytest.mark.parametrize("schedules", [None, LEDGER_SWEEP], ids=["hourly", "scheduled"])
+@pytest.mark.parametrize(("period", "kept_days"), [("10d", 10), ("forever", 30)])
+def test_longer_period_of_a_stopped_application_applies(url, deploy, clock, schedules, period, kept_days):
+    deploy("bill", {"delivered": period})
+    shop = deploy("ship", {"delivered": "1h"}, schedules=schedules)
+    clock.advance(timedelta(days=kept_days - 1))
+    shop.run(burst=True)
+    assert count_jobs(url) == 2
+    clock.advance("2d")
+    shop.run(burst=True)
+    assert count_jobs(url) == 0
+
+
+def test_shortened_period_applies_once_the_earlier_workers_have_stopped(url, deploy, clock):
+    earlier = deploy("bill", {"delivered": "forever"})
+    clock.advance("2h")
+    earlier.run(burst=True)
+    later = deploy("bill", {"delivered": "1h"})
+    assert count_jobs(url) == 1
+    clock.advance("61m")
+    later.run(burst=True)
+    assert count_jobs(url) == 0
+
+
+def test_periods_for_different_states_delete_nothing(url, deploy, clock):
+    deploy("bill", {"dead": "1h", "removed_endpoints": "1h"})
+    shop = deploy("ship", {"delivered": "1h", "removed_endpoints": "1h"})
+    clock.advance("2h")
+    shop.run(burst=True)
+    assert (count_jobs(url), shop.operations.retention().ran_at) == (2, clock())
+
+
+@pytest.mark.parametrize(("retention", "warns"), [("delivered=1h", True), (None, True), ("delivered=10d", False)])
+def test_worker_and_check_warn_of_other_periods(url, deploy, caplog, retention, warns):
+    deploy("bill", "delivered=10d")
+    deploy("ship", retention)
+    assert any("bill" in record.message for record in caplog.records if record.levelname == "WARNING") == warns
+    checks = run("check", "--ledger", url, "-o", "json", *(["--retention", retention] if retention else [])).json
+    assert ("shared retention" in [check["check"] for check in checks["checks"]]) == warns
+
+
+def test_purge_overrides_another_application_only_with_the_option(url, deploy, monkeypatch):
+    deploy("bill", "delivered=10d")
+    monkeypatch.setenv("REDRIVE_RETENTION", "delivered=1h")
+    purge = ("ledger", "purge", "--ledger", url, "-o", "json")
+    assert ok(*purge).json["delivered"] == 0
+    assert ok(*purge, "--retention", "delivered=1h").json["delivered"] == 1
