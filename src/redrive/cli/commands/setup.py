@@ -322,7 +322,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     findings += check_binding(session)
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
-            findings += check_periods(retention, read_periods(app.ledger))
             findings += check_storage(app.ledger, retention)
             findings += check_pools(app.ledger)
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
@@ -346,6 +345,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
                 findings += services.check()
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
+            findings += check_periods(retention, read_periods(app.ledger))
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
     findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:
