@@ -41,7 +41,7 @@ ON_PURPOSE = {
         (
             "`python seed.py -o json`: its answer[0].count was 1, and is 2",
             "`python seed.py -o json`: its answer[0].waiting was 1, and is 2",
-            f"--include-retryable --tenant globex\", 'delivery': '{_DEAD_CHARGE}'}}]",
+            "`python seed.py -o json`: its answer[0].blockers gained dead_letters blk_e01827a641ba479c",
             *(f"health.{part}[1].severity was 'warning', and is 'incident'" for part in ("totals", "blockers")),
             *(f"health.{part}[1].scope was 'tenant', and is 'handler'" for part in ("totals", "blockers")),
             "health.blockers[1].id was 'blk_dddbaaacdc62c5dd', and is 'blk_e01827a641ba479c'",

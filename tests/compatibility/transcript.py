@@ -196,6 +196,9 @@ def missed(path: str, before: Any, now: Any) -> Iterator[str]:
     elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
         for number, (old_item, new_item) in enumerate(zip(before, now, strict=True)):
             yield from missed(f"{path}[{number}]", old_item, new_item)
+    elif path.endswith(".blockers") and isinstance(now, list) and len(now) > len(before):
+        yield from missed(path, before, now[: len(before)])
+        yield from (f"{path} gained {blocker['code']} {blocker['id']}" for blocker in now[len(before) :])
     elif (before != now or type(before) is not type(now)) and not _is_renamed_class(before, now):
         yield f"{path} was {before!r}, and is {now!r}"
 
