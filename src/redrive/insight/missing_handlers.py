@@ -49,7 +49,10 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
         restore = f'{suggestion} if it was renamed, register the old name too, with @app.task(name="{name}")'.strip()
         if name in pending:
             counts = f"{backlog.waiting} waiting" + (f" and {backlog.held} held" if backlog.held.count else "")
-            advice = f"{restore}; if it was removed, run: redrive cancel --handler {name} --reason TEXT"
+            advice = (
+                f"{restore}; if another application has it, start that worker; "
+                f"if it was removed, run: redrive cancel --handler {name} --reason TEXT"
+            )
             if any(name in handlers for handlers in workers):
                 advice = f"a running worker has it, so ignore this if it belongs to another application; {restore}"
             yield warning("handlers", f"{name}: {counts}, but {problem}", advice)
