@@ -4,7 +4,7 @@ from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.support.cli_rig import ok, run
+from tests.support.cli_rig import call, ok, run
 from tests.support.fleet_support import execute
 
 from redrive import Redrive, WorkerSettings
@@ -87,3 +87,14 @@ def test_purge_overrides_another_application_only_with_the_option(url, deploy, m
     purge = ("ledger", "purge", "--ledger", url, "-o", "json")
     assert ok(*purge).json["delivered"] == 0
     assert ok(*purge, "--retention", "delivered=1h").json["delivered"] == 1
+
+
+@pytest.mark.parametrize(("is_running", "deleted"), [(True, 0), (False, 1)])
+def test_purge_keeps_the_longer_period_of_its_own_running_worker(url, deploy, tmp_path, is_running, deleted):
+    deploy("bill", "delivered=10d")
+    source = f"from redrive import Redrive\napp = Redrive({url!r})\napp.handler('bill')(lambda context, job: None)\n"
+    (tmp_path / "billing.py").write_text(source)
+    (tmp_path / "redrive.toml").write_text('app = "billing:app"\nretention.delivered = "1h"\n')
+    if is_running:
+        assert call("worker", "--burst", "--retention", "delivered=10d", cwd=tmp_path).code == 0
+    assert call("ledger", "purge", "-o", "json", cwd=tmp_path).json["delivered"] == deleted

@@ -401,5 +401,5 @@ def _record_retention(app: Application) -> None:
         app.ledger.transact_sync(record_explicit_rules, "maintenance")
     elif rules is not None:
         app.ledger.transact_sync(partial(update_default_rules, rules=rules), "maintenance")
-    for finding in check_periods(rules, read_periods(app.ledger, except_handlers=app.job_handlers)):
+    for finding in check_periods(rules, read_periods(app.ledger)):
         _log.warning("%s; %s", finding.value, finding.advice)

@@ -33,7 +33,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
     are never deleted. A deleted delivery with a key leaves a tombstone, so that the key is still deduplicated.
-    Another application's longer periods apply too, unless you pass --retention.
+    Longer periods of running workers and other applications apply instead, unless you pass --retention.
 
     Example: redrive ledger purge --retention delivered=90d --dry-run
     """
@@ -63,11 +63,11 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
 
 
 def _with_other_applications(session: CliSession, rules: RetentionRules) -> RetentionRules:
-    """Lengthen ``rules`` to the periods of the other applications that share the ledger."""
+    """Lengthen ``rules`` to the periods of running workers, and of other applications that share the ledger."""
     if longest_periods(rules, read_periods(session.app().ledger)) == rules:
         return rules
     session.import_app()  # the longer periods may be this application's earlier ones
-    others = read_periods(session.app().ledger, except_handlers=session.app().job_handlers)
+    others = read_periods(session.app().ledger, session.app().job_handlers)
     for finding in check_periods(rules, others):
         session.out.note(f"warning: {finding.value}; to override them, pass --retention")
     return longest_periods(rules, others)

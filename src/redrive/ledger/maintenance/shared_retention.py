@@ -7,6 +7,7 @@ records, and another application does not.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import fields
 from typing import Final, NamedTuple
@@ -33,6 +34,10 @@ class _PeriodRecord(NamedTuple):
     rules: str
     handler: str
 
+    def is_outdated(self, now: int, own_handlers: Collection[str]) -> bool:
+        """Return whether the record has expired, or a process with ``own_handlers`` replaces it."""
+        return now - self.seen_at >= (_REPLACEABLE_US if self.handler in own_handlers else _EXPIRY_US)
+
 
 def record_periods(ledger: Ledger, rules: RetentionRules, handlers: Iterable[str]) -> None:
     """Record that a worker with ``handlers`` is running with ``rules``, and delete outdated records. Blocks."""
@@ -42,11 +47,7 @@ def record_periods(ledger: Ledger, rules: RetentionRules, handlers: Iterable[str
     def write(tx: Tx, now: int) -> None:
         records = _read_records(tx)
         fresh_keys = {record.key for record in records if now - record.seen_at < REFRESH_US}
-        outdated_keys = {
-            record.key
-            for record in records
-            if now - record.seen_at >= (_REPLACEABLE_US if record.handler in own_handlers else _EXPIRY_US)
-        }
+        outdated_keys = {record.key for record in records if record.is_outdated(now, own_handlers)}
         for key in sorted((own_keys - fresh_keys) | outdated_keys):  # one lock order for all workers
             if key in own_keys:
                 tx.post(sql("maintenance_set"), (key, now))
@@ -56,16 +57,17 @@ def record_periods(ledger: Ledger, rules: RetentionRules, handlers: Iterable[str
     ledger.transact_sync(write, "maintenance")
 
 
-def read_periods(ledger: Ledger, except_handlers: Iterable[str] | None = None) -> dict[RetentionRules, str]:
-    """Return the recorded periods, each with one handler of its workers. Blocks."""
-    ignored_handlers = set() if except_handlers is None else _identifying_handlers(except_handlers)
-    records, expired_by = ledger.read_sync(_read_records), ledger.estimate() - _EXPIRY_US
-    handlers = {
-        record.rules: record.handler
-        for record in records
-        if record.seen_at > expired_by and record.handler not in ignored_handlers
-    }
-    return {RetentionRules.parse(text): handler for text, handler in handlers.items()}
+def read_periods(ledger: Ledger, handlers: Iterable[str] | None = None) -> dict[RetentionRules, str]:
+    """Return the periods in effect, each with the handler that best identifies its workers. Blocks.
+
+    With ``handlers``, omit the periods that a worker with those handlers would replace.
+    """
+    own_handlers = set() if handlers is None else _identifying_handlers(handlers)
+    records, now = ledger.read_sync(_read_records), ledger.estimate()
+    records = [record for record in records if not record.is_outdated(now, own_handlers)]
+    uses = Counter(record.handler for record in records)
+    rarest = {record.rules: record.handler for record in sorted(records, key=lambda record: -uses[record.handler])}
+    return {RetentionRules.parse(text): handler for text, handler in rarest.items()}
 
 
 def longest_periods(rules: RetentionRules, others: Collection[RetentionRules]) -> RetentionRules:
