@@ -224,6 +224,8 @@ def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
     contracts = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     write(tmp_path, "pyproject.toml", contracts)
     write(tmp_path, "src/redrive/__init__.py", "import redrive.app\n")
+    write(tmp_path, "src/redrive/worker/scopes/__init__.py", "")
+    write(tmp_path, "src/redrive/worker/scopes/django.py", "import asgiref\n")  # the linter rejects unused exemptions
     for contract in tomllib.loads(contracts)["tool"]["importlinter"]["contracts"]:
         for name in re.findall(r"\w+", " ".join(contract.get("layers", []))):
             package = contract["containers"][0].replace(".", "/")
@@ -236,6 +238,7 @@ def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
         ("ledger/tables/x.py", "import redrive.worker\n"),
         ("ledger/tables/x.py", "if TYPE_CHECKING:\n    import redrive.ledger.limits\n"),
         ("webhooks/x.py", "import redrive.recovery\n"),
+        ("worker/x.py", "import flask\n"),
         ("stray.py", ""),
     ):
         planted = write(tmp_path, f"src/redrive/{module}", source)
