@@ -11,6 +11,7 @@ from redrive import Redrive, WorkerSettings
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
+UNBOUNDED = "redrive_ledger_eventual_size_bytes +Inf"
 LEDGER_SWEEP = {"tidy": {"cron": "@hourly", "handler": "sweep", "payload": {"policy": "ledger"}}}
 
 
@@ -79,6 +80,39 @@ def test_worker_and_check_warn_of_other_periods(url, deploy, caplog, retention, 
     assert any("bill" in record.message for record in caplog.records if record.levelname == "WARNING") == warns
     checks = run("check", "--ledger", url, "-o", "json", *(["--retention", retention] if retention else [])).json
     assert ("shared retention" in [check["check"] for check in checks["checks"]]) == warns
+
+
+def read_checks(url):
+    return {check["check"]: check for check in run("check", "--ledger", url, "-o", "json").json["checks"]}
+
+
+@pytest.mark.parametrize("retention", ["delivered=1h", None])
+def test_check_and_status_show_the_periods_in_effect(url, deploy, clock, monkeypatch, retention):
+    clock.advance("2d")
+    billing = deploy("bill", "delivered=10d,identity=20d")
+    if retention:
+        monkeypatch.setenv("REDRIVE_RETENTION", f"{retention},identity=1d")
+    assert billing.retention.window in read_checks(url)["retention"]["value"]
+    assert str(billing.retention) in ok("status", "--ledger", url).out
+
+
+def test_size_is_unbounded_while_another_application_keeps_everything(url, deploy, clock, monkeypatch):
+    clock.advance("2d")
+    periods = "delivered=1d,no_op=1d,cancelled=1d,dead=1d"
+    monkeypatch.setenv("REDRIVE_RETENTION", periods)
+    shop = deploy("ship", periods)
+    assert UNBOUNDED not in shop.metrics()
+    deploy("bill", "delivered=forever")
+    assert UNBOUNDED in shop.metrics()
+    assert str(shop.retention) not in ok("status", "--ledger", url).out
+
+
+def test_periods_of_a_stopped_application_do_not_limit_the_size(deploy, clock):
+    deploy("bill", "delivered=1d,no_op=1d,cancelled=1d,dead=1d")
+    shop = deploy("ship", None)
+    assert UNBOUNDED not in shop.metrics()
+    clock.advance("3d")
+    assert UNBOUNDED in shop.metrics()
 
 
 def test_purge_overrides_another_application_only_with_the_option(url, deploy, monkeypatch):

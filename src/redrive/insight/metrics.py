@@ -31,12 +31,13 @@ from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.health.records import HealthReport
 from redrive.insight.health.survey import survey_health
+from redrive.insight.storage import measure_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.unreachable import WakeupKind
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.gauges import Gauges
-from redrive.ledger.stats.storage import LedgerStorage, measure
+from redrive.ledger.stats.storage import LedgerStorage
 from redrive.ledger.tables import counters
 from redrive.ledger.tables.counters import CounterRow
 from redrive.ledger.tables.retention import RetentionRules
@@ -86,7 +87,7 @@ def render_metrics(
         _add_pause_metrics(page, snapshot)
         _add_replay_metrics(page, snapshot)
         _add_counters(page, snapshot, counters.totals(tx))
-        _add_storage_metrics(page, measure(tx, snapshot.now_at, retention))
+        _add_storage_metrics(page, measure_storage(tx, snapshot.now_at, retention))
         return page
 
     page = ledger.read_sync(lambda tx: query(with_cached_reads(tx)))

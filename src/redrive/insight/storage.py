@@ -1,4 +1,4 @@
-"""The ledger's size and old snapshots, for ``redrive check`` and the console."""
+"""The ledger's size, retention periods and old snapshots, for ``redrive check`` and the console."""
 
 from __future__ import annotations
 
@@ -7,13 +7,25 @@ from collections.abc import Iterator
 from redrive.ledger import checks
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult
+from redrive.ledger.maintenance.shared_retention import effective_periods
 from redrive.ledger.stats.storage import LedgerStorage, measure
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.tx import Tx
 
 
 def read_storage(ledger: Ledger, rules: RetentionRules | None) -> LedgerStorage:
     """Measure the ledger. The result covers all tenants, so the caller must have access to all of them."""
-    return ledger.read_sync(lambda tx: measure(tx, ledger.estimate(), rules))
+    return ledger.read_sync(lambda tx: measure_storage(tx, ledger.estimate(), rules))
+
+
+def measure_storage(tx: Tx, now: int, rules: RetentionRules | None) -> LedgerStorage:
+    """Measure the ledger, and project its size under the periods in effect."""
+    return measure(tx, now, effective_periods(tx, now, rules))
+
+
+def read_retention(ledger: Ledger, rules: RetentionRules | None) -> RetentionRules | None:
+    """Return the periods in effect, which differ from ``rules`` if workers have recorded others."""
+    return ledger.read_sync(lambda tx: effective_periods(tx, ledger.estimate(), rules))
 
 
 def check_storage(ledger: Ledger, rules: RetentionRules | None) -> Iterator[CheckResult]:

@@ -304,7 +304,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     from redrive.cli.alert_checks import check_alerts, send_test_alert
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
-    from redrive.insight.storage import check_storage
+    from redrive.insight.storage import check_storage, read_retention
     from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
     from redrive.ledger.stats import rollback
     from redrive.webhooks.secret_checks import check_expiry
@@ -318,7 +318,13 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         retention = app.retention
     except RedriveError:  # the default depends on the ledger, whose problem the checks report
         retention = session.settings.default_retention
-    findings = [*_check_ledger(session), check_retention(retention), _check_ca_certificates()]
+    findings = [*_check_ledger(session)]
+    has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
+    periods = retention
+    if has_schema:
+        with contextlib.suppress(RedriveError):  # the failed checks explain why the ledger cannot be read
+            periods = read_retention(app.ledger, retention)
+    findings += [check_retention(periods), _check_ca_certificates()]
     findings += check_binding(session)
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
@@ -335,7 +341,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
         session.out.note("size, secrets and addresses were not checked; fix the failures and run redrive check again")
-    has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
     rollback_limit = None
     if has_schema:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read

@@ -27,6 +27,7 @@ from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
 from redrive.insight.status_report import read_status
+from redrive.insight.storage import read_retention
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
@@ -199,10 +200,11 @@ def _print_due(session: CliSession, view: DueView) -> None:
 
 
 def _retention_rows(session: CliSession, view: StatusView, retention: RetentionView) -> list[tuple[str, Any]]:
-    rules = session.backend().retention
+    own_rules = session.backend().retention
+    rules = read_retention(session.app().ledger, own_rules) if session.api_client is None else own_rules
     if rules is not None and rules.shortest is not None:
         text = str(rules)
-    elif retention.ran_at is not None and retention.ran_at > view.now_at - _RECENT_PURGE_US:
+    elif rules is None and retention.ran_at is not None and retention.ran_at > view.now_at - _RECENT_PURGE_US:
         text = f"set only on the workers, which last applied it {format_ago(retention.ran_at, view.now_at)}"
     else:
         text = "off, so the ledger grows without limit (see docs/operate/maintenance.md)"

@@ -23,6 +23,8 @@ from redrive.ledger.tx import Tx
 REFRESH_US: Final = 5 * MINUTE
 _REPLACEABLE_US: Final = 3 * REFRESH_US
 """The age at which a record no longer belongs to a running worker."""
+_ACTIVE_US: Final = 2 * DAY
+"""How long a record's worker is assumed to be purging, because it may be a daily ``--burst`` run."""
 _EXPIRY_US: Final = 30 * DAY
 """How long the periods of a stopped application still apply."""
 _PREFIX: Final = "retention periods|"
@@ -68,6 +70,15 @@ def read_periods(ledger: Ledger, handlers: Iterable[str] | None = None) -> dict[
     uses = Counter(record.handler for record in records)
     rarest = {record.rules: record.handler for record in sorted(records, key=lambda record: -uses[record.handler])}
     return {RetentionRules.parse(text): handler for text, handler in rarest.items()}
+
+
+def effective_periods(tx: Tx, now: int, rules: RetentionRules | None) -> RetentionRules | None:
+    """Return the periods that workers apply to the ledger, as seen by a process whose own periods are ``rules``."""
+    records = [record for record in _read_records(tx) if not record.is_outdated(now, ())]
+    recorded = [RetentionRules.parse(text) for text in {record.rules for record in records}]
+    if rules is None and any(now - record.seen_at < _ACTIVE_US for record in records):
+        rules = recorded[0]
+    return longest_periods(rules, recorded) if rules is not None and recorded else rules
 
 
 def longest_periods(rules: RetentionRules, others: Collection[RetentionRules]) -> RetentionRules:
