@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.support.cli_rig import call, ok, run
+from tests.support.copies import copy_of
 from tests.support.fleet_support import execute
 
 from redrive import Redrive, WorkerSettings
@@ -80,6 +81,18 @@ def test_worker_and_check_warn_of_other_periods(url, deploy, caplog, retention, 
     assert any("bill" in record.message for record in caplog.records if record.levelname == "WARNING") == warns
     checks = run("check", "--ledger", url, "-o", "json", *(["--retention", retention] if retention else [])).json
     assert ("shared retention" in [check["check"] for check in checks["checks"]]) == warns
+
+
+def test_adopted_copy_applies_only_its_own_periods(url, deploy, request):
+    deploy("bill", "delivered=forever").close()
+    with (
+        copy_of(url, request) as copy_url,
+        Redrive(copy_url, environment="staging", retention="delivered=1h") as staging,
+    ):
+        staging.adopt_ledger("development", reason="refresh")
+        assert count_jobs(copy_url) == 1
+        staging.run(burst=True)
+        assert count_jobs(copy_url) == 0
 
 
 def read_checks(url):

@@ -59,6 +59,11 @@ def record_periods(ledger: Ledger, rules: RetentionRules, handlers: Iterable[str
     ledger.transact_sync(write, "maintenance")
 
 
+def forget_periods(tx: Tx) -> None:
+    """Delete all recorded periods, because the workers that recorded them do not use this copy of the ledger."""
+    tx.many(sql("maintenance_forget"), [(record.key,) for record in _read_records(tx)])
+
+
 def read_periods(ledger: Ledger, handlers: Iterable[str] | None = None) -> dict[RetentionRules, str]:
     """Return the periods in effect, each with the handler that best identifies its workers. Blocks.
 
