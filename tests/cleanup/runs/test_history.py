@@ -122,4 +122,4 @@ def test_status_says_what_is_kept_forever(tmp_path: Path, monkeypatch: pytest.Mo
 
     ok("worker", "--burst")
     (ledger,) = retention_rows(f'{policy}history = "1y"\n')
-    assert "workers" in ledger
+    assert "delivered=30d" in ledger, "the periods of the workers apply"
