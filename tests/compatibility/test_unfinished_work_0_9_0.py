@@ -1,0 +1,81 @@
+"""The current code takes over the service, private types, acknowledgements and withheld job that 0.9.0 left."""
+
+from __future__ import annotations
+
+import json
+import runpy
+from pathlib import Path
+
+import psycopg
+import pytest
+from tests.compatibility import evidence, record, transcript
+from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.support.cli_rig import receiver
+from tests.support.raw_sql import execute
+
+from redrive.config import settings
+from redrive.domain.actor import Role
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.recovery.preview import Selection
+from redrive.webhooks.services import DeclaredServices
+
+pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+RECORDING = record.HERE / "0.9.0"
+
+
+def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
+    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
+    before = json.loads(description)
+    deliveries = [delivery for name, delivery in before.items() if name.startswith("dlv_")]
+    delayed_ids = [delivery["id"] for delivery in deliveries if delivery["event_type"] == "jobs.remind"]
+    (withheld_id,) = (delivery["id"] for delivery in deliveries if delivery["destination"] == "redrive.withheld")
+    ((secret,),) = execute(shop_url, "SELECT secret FROM api_token")
+    with receiver() as server:
+        for name, value in {"REDRIVE_LEDGER": url, "PORT": str(server.port), "JOBS_URL": "", "JOBS_SECRET": ""}.items():
+            monkeypatch.setenv(name, value)  # shop.py sets the last two, which must not outlast the test
+        shop = runpy.run_path(str(RECORDING / "shop.py"), run_name="shop")
+        monkeypatch.setenv("JOBS_URL", server.url("/200"))
+        if shop_url != url:
+            shop["NOTES"]["database"] = shop_url
+        with shop["build"](clock=soon_after(before))[0] as app:
+            app.init()
+            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            assert app.tokens.actor(secret).role is Role.PORTAL
+            assert app.publish("export.library", {}, tenant="acme").warning
+            assert not app.publish("export.client", {}, tenant="acme").warning
+            for handler, unacknowledged in (("charge", 0), ("http/jobs.report", 2)):
+                selection = Selection(DeadLetterFilter(handler=handler))
+                assert app.dead_letters.acknowledge(selection, reason="known") == unacknowledged
+            (report_id,) = app.publish("jobs.report", {}, tenant="acme").deliveries
+            assert app.show(report_id).max_attempts == 1
+
+            services = settings.load(environ={}, cwd=RECORDING).services
+            DeclaredServices(app.ledger, services, app.address_policy).apply()
+            app.run(burst=True)
+            assert [app.show(job_id).disposition for job_id in (*delayed_ids, report_id)] == ["delivered"] * 3
+            assert shop["removed_files"] == []
+            app.resume(withheld_id, reason="checked")
+            app.run(burst=True)
+            assert shop["removed_files"] == ["shared.pdf"]
+            assert app.sweeps.show(shop["SWEEP"]).archive.records == 1
+            assert app.operations.verify().problems == ()
+            assert app.audit.verify().ok
+
+
+def test_unfinished_work_of_0_9_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    check_upgrade(url, description, monkeypatch, url)
+
+
+def test_unfinished_work_of_0_9_0_completes_on_postgres(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with psycopg.connect(database) as connection:
+        connection.execute((RECORDING / "postgresql.sql").read_bytes())
+    check_upgrade(database, (RECORDING / "postgresql.json").read_text(encoding="utf-8"), monkeypatch, database)
+
+
+def test_unfinished_work_of_0_9_0_completes_after_a_ledger_copy(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    migrate_and_copy(url, description, database)
+    check_upgrade(database, description, monkeypatch, url)
