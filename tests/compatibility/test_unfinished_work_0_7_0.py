@@ -22,7 +22,14 @@ pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "0.7.0"
 
 
-def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
+def check_upgrade(
+    url: str,
+    description: str,
+    folder: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    shop_url: str,
+    dead_letter_severity: str = "warning",
+) -> None:
     """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
     before = json.loads(description)
     waiting = {
@@ -44,7 +51,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
             checkpoint = app.audit.verify().checkpoint
             old_dead_letters = [blocker for blocker in app.insight.health().blockers if blocker.code == "dead_letters"]
-            assert [blocker.severity for blocker in old_dead_letters] == ["warning"]
+            assert [blocker.severity for blocker in old_dead_letters] == [dead_letter_severity]
             assert [erasure.tenant for erasure in app.erasures.unfinished()] == ["umbrella"]
             edited = shop["build"]({**shop["NOTES"], "holds": False}, clock=clock)[0]
             with edited, pytest.raises(ConfigError, match="legal_hold"):
@@ -116,4 +123,6 @@ def test_unfinished_work_of_each_build_after_0_7_0_completes(
     transcript.lay_out(RECORDING, project)
     commands = [step.command for step in transcript.read(RECORDING / "session.txt")]
     transcript.play(commands, project, source / "src", {"REDRIVE_LEDGER": url})
-    check_upgrade(url, record.run(source, "evidence", url), project, monkeypatch, url)
+    # Only the dead letters from before an upgrade to 0.9.0 are exempt from alerts.
+    severity = "incident" if build in record.commits(since="0.9.0") else "warning"
+    check_upgrade(url, record.run(source, "evidence", url), project, monkeypatch, url, severity)
