@@ -109,6 +109,13 @@ def test_check_and_status_show_the_periods_in_effect(url, deploy, clock, monkeyp
     assert str(billing.retention) in ok("status", "--ledger", url).out
 
 
+def test_status_reports_the_last_purge_of_a_worker_that_stopped_days_ago(url, deploy):
+    billing = deploy("bill", "delivered=10d")
+    (row,) = [line for line in ok("status", "--ledger", url).out.splitlines() if line.startswith("retention")]
+    assert "workers" in row
+    assert str(billing.retention) not in row
+
+
 def test_size_is_unbounded_while_another_application_keeps_everything(url, deploy, clock, monkeypatch):
     clock.advance("2d")
     periods = "delivered=1d,no_op=1d,cancelled=1d,dead=1d"
