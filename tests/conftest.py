@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import logging
 import os
-import re
 import sys
 import time
 from collections.abc import Generator, Iterator
@@ -35,6 +34,8 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # Collect garbage less often. A worker's threshold is higher still, so tests can see a worker restore this one.
 gc.set_threshold(9_000)
 
+_running_tests: list[pytest.Item] = []
+
 
 def pytest_configure(config: pytest.Config) -> None:
     """Chooses the place of temporary folders. Imports Hypothesis here, after its bytecode may be kept."""
@@ -43,6 +44,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
     pytest.register_assert_rewrite("tests.compatibility.upgrades")
     config.pluginmanager.import_plugin("tests.support.services.not_run")
+    config.pluginmanager.import_plugin("tests.support.tiers")
     record_repairs(os.getpid())
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(fast_temp_dir()))
 
@@ -52,34 +54,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_pycollect_makeitem() -> Generator[None, object, object]:
-    """Expand ``full_except`` and ``slow_except`` into a ``full`` or ``slow`` mark on each case that is not named."""
-    cases = yield
-    for tier in ("full", "slow"):
-        if isinstance(cases, list) and cases and (mark := cases[0].get_closest_marker(f"{tier}_except")):
-            named_cases = {case for case_id in mark.args for case in _named_cases(cases, mark, case_id)}
-            for case in set(cases) - named_cases:
-                case.add_marker(tier)
-    return cases
-
-
-def _named_cases(cases: list[pytest.Function], mark: pytest.Mark, case_id: str) -> list[pytest.Function]:
-    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave its tier."""
-    ids = {
-        case: case.callspec.id for case in cases if hasattr(case, "callspec") and not case.get_closest_marker("full")
-    }
-    matches = [case for case, name in ids.items() if f"-{case_id}-" in f"-{name}-"]
-    if not matches:
-        problem = f"{mark.name}({case_id!r}) matches no case; choose from {list(ids.values())}"
-        raise pytest.Collector.CollectError(f"{cases[0].originalname}: {problem}")
-    return matches
-
-
-def pytest_itemcollected(item: pytest.Function) -> None:
-    """Mark the tests that use PostgreSQL. A fixture that depends on a parameter shows only in the parameter's ID."""
-    names = [*item.fixturenames, *(item.callspec.id.split("-") if hasattr(item, "callspec") else ())]
-    if any(re.fullmatch(r"(own_)?postgres\w*|pgbouncer", name) for name in names):
-        item.add_marker(pytest.mark.postgres)
+def pytest_collection() -> Generator[None, object, object]:
+    """Collect without the garbage collector, which would scan the growing heap many times and free little."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -87,8 +68,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda case: not case.nodeid.startswith("tests/runtime/test_duties.py"))
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Record the running test, so that its marks also apply to the shared fixtures that it sets up."""
+    _running_tests.append(item)
+    try:
+        return (yield)
+    finally:
+        _running_tests.pop()
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Show a failure of a parallel run at once, because its summary can be an hour away."""
+    """Show a failure of a parallel run at once, because its summary can be many minutes away."""
     if report.failed and hasattr(report, "node"):
         sys.stderr.write(f"\nFAILED {report.nodeid}\n{report.longreprtext}\n")
 
@@ -107,10 +98,10 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def ledgers_from_templates() -> Iterator[None]:
-    """Copy new ledgers from a template, except in tests of initialisation and migration."""
+    """Copy new ledgers from a template, except in tests marked ``real_migrations``."""
     from tests.support.ledger_templates import copied_ledgers
 
-    with copied_ledgers():
+    with copied_ledgers(lambda: _running_tests and not _running_tests[-1].get_closest_marker("real_migrations")):
         yield
 
 

@@ -5,7 +5,8 @@ names the promises that it shows with ``@pytest.mark.promise("id")``. Promises u
 have no test. pytest collects the tests, so the check sees the same cases and marks as a test run.
 
 SQLite has one writer, so it cannot reveal a missing lock. CI must therefore test locking and crashes on PostgreSQL.
-Such promises and tests are recognised by their words, so that a new one is checked without being registered.
+Such promises and tests are recognised by their words, so that a new one is checked without being registered. Words
+also reveal a `slow` test that lacks the mark `critical`. Only marks decide where a test runs.
 """
 
 from __future__ import annotations
@@ -43,6 +44,9 @@ LOCKING_OR_CRASH = re.compile(
     r"\b((dead)?lock(s|ed|ing)?|rac(e|es|ing)|concurrent(ly)?|simultaneous(ly)?|at the same (time|moment)"
     r"|(two|several|many|number of) (workers|processes)|fenc(ed|ing)"
     r"|crash(es|ed|ing)?|(sig)?kill(s|ed|ing)?|failpoints?|an interrupted|(worker|process) (dies|died|death))\b"
+)
+OTHER_CRITICAL_SUBJECTS = re.compile(
+    r"\b(upgrad\w+|migrat\w+|compatibility|backups?|dumps?|failover|random\w*|histories|state machine)\b"
 )
 POSTGRES_EXEMPTIONS = {
     "api-at-once": "tests the HTTP server; postgres-coalesced covers concurrent writes",
@@ -94,7 +98,7 @@ def promises_of(case: pytest.Item) -> set[str]:
 
 
 def in_ci(case: pytest.Item) -> bool:
-    """Return whether `.ci/run` runs a case."""
+    """Return whether some shard of `.ci/run` runs a case."""
     return not case.get_closest_marker("full")
 
 
@@ -103,9 +107,19 @@ def in_make_test(case: pytest.Item) -> bool:
     return in_ci(case) and not case.get_closest_marker("slow")
 
 
+def in_every_shard(case: pytest.Item) -> bool:
+    """Return whether `.ci/run` runs a case for every commit."""
+    return in_make_test(case) or (in_ci(case) and bool(case.get_closest_marker("critical")))
+
+
+def as_words(text: str) -> str:
+    """Return a sentence, a promise ID or a test ID as lower-case words."""
+    return re.sub("[-_/:.]+", " ", text.lower())
+
+
 def locking_or_crash_term(text: str) -> str | None:
     """Return the first term for locking or crashes in a sentence, a promise ID or a test name."""
-    match = LOCKING_OR_CRASH.search(re.sub("[-_]", " ", text.lower()))
+    match = LOCKING_OR_CRASH.search(as_words(text))
     return match[0] if match else None
 
 
@@ -143,13 +157,14 @@ def promise_problems(promised: set[str], later: set[str], cases: list[pytest.Ite
 def postgres_problems(sentences: dict[str, str], cases: list[pytest.Item]) -> Iterator[str]:
     """Report promises and tests about locking or crashes that CI does not check on PostgreSQL."""
     postgres_cases = [case for case in cases if case.get_closest_marker("postgres")]
-    covered = {name for case in filter(in_ci, postgres_cases) for name in promises_of(case)}
+    covered = {name for case in filter(in_every_shard, postgres_cases) for name in promises_of(case)}
     for name, sentence in sentences.items():
         term = None if name in covered else locking_or_crash_term(f"{name}: {sentence}")
         if term and name not in POSTGRES_EXEMPTIONS:
             yield (
-                f"{name}: mentions {term!r}, but has no PostgreSQL case in CI; add one that is not `full` or, if"
-                " PostgreSQL cannot affect the promise, list it in POSTGRES_EXEMPTIONS in tools/check_promises.py"
+                f"{name}: mentions {term!r}, but has no PostgreSQL case in every shard of CI; add one that is"
+                " `critical` and not `full` or, if PostgreSQL cannot affect the promise, list it in"
+                " POSTGRES_EXEMPTIONS in tools/check_promises.py"
             )
         elif not term and name in POSTGRES_EXEMPTIONS:
             yield f"{name}: needs no exemption; remove it from POSTGRES_EXEMPTIONS in tools/check_promises.py"
@@ -175,14 +190,24 @@ def tier_problems(cases: list[pytest.Item]) -> Iterator[str]:
             yield f"{test}: write `pytest.mark.alone` in the test's own file, because tools/test searches for it"
 
 
+def critical_problems(cases: list[pytest.Item]) -> Iterator[str]:
+    """Report tests that only one shard runs, although their file or name mentions a critical subject."""
+    for test in sorted(function_ids(case for case in cases if in_ci(case) and not in_every_shard(case))):
+        if match := LOCKING_OR_CRASH.search(as_words(test)) or OTHER_CRITICAL_SUBJECTS.search(as_words(test)):
+            yield f"{test}: mentions {match[0]!r}, but runs in only one shard of CI; mark it `critical`"
+
+
 def mutant_problems(mutants: list[Mutant], cases: list[pytest.Item]) -> Iterator[str]:
-    """Report mutants that name an unknown test, or no test of a promise."""
+    """Report mutants that name an unknown test or no test of a promise, and quick ones that a shard would miss."""
     known = {test for case in cases for test in (case.nodeid, function_id(case.nodeid))}
+    always_run = {test for case in filter(in_every_shard, cases) for test in (case.nodeid, function_id(case.nodeid))}
     marked = {function_id(case.nodeid) for case in cases if promises_of(case)}
     for mutant in mutants:
         yield from (f"mutant {mutant.name}: no such test: {test}" for test in mutant.tests if test not in known)
         if marked.isdisjoint(map(function_id, mutant.tests)):
             yield f"mutant {mutant.name}: none of its tests shows a promise"
+        if mutant.quick and always_run.isdisjoint(mutant.tests):
+            yield f"mutant {mutant.name}: is `quick`, but none of its tests runs in every shard; mark one `critical`"
 
 
 def main() -> int:
@@ -202,10 +227,12 @@ def main() -> int:
         *promise_problems(set(promised), later, cases),
         *postgres_problems(promised, cases),
         *tier_problems(cases),
+        *critical_problems(cases),
         *mutant_problems(mutants, cases),
     ]
     summary = f"{len(promised)} promises, {len(mutants)} mutants and {len(later)} promises {LATER}"
     summary += f"; of {len(cases)} cases, CI runs {sum(map(in_ci, cases))}"
+    summary += f" ({sum(map(in_every_shard, cases))} in every shard)"
     summary += f" and `make test` runs {sum(map(in_make_test, cases))}"
     return report("promises", list(dict.fromkeys(problems)), summary)
 

@@ -8,7 +8,7 @@ Each ``[[mutant]]`` changes one place of one file, and names the tests that must
     find = "attempt = attempt + 1"          # exact text, exactly once in the file
     replace = "attempt = attempt"
     tests = ["tests/ledger/test_x.py::test_y"]
-    quick = true                            # also in CI; default false
+    quick = true                            # also in one shard of CI; default false
 """
 
 from __future__ import annotations

@@ -15,18 +15,11 @@ concurrency:
 
 jobs:
   ci:
-    name: ${{ matrix.name }}
+    name: shard ${{ matrix.shard }}
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - name: tests
-            command: .ci/run
-            report: build/tests
-          # A separate job, because measuring coverage slows the tests.
-          - name: coverage
-            command: make coverage
-            report: build/coverage
+        shard: [1, 2, 3, 4, 5, 6]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -45,10 +38,12 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -qq --yes --no-install-recommends python3-venv
-      - run: ${{ matrix.command }}
+      - run: .ci/run
+        env:
+          TEST_SHARD: ${{ matrix.shard }}
       - name: Upload the report
         if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.name }}
-          path: ${{ matrix.report }}
+          name: shard-${{ matrix.shard }}
+          path: build/tests

@@ -1,4 +1,4 @@
-# Runs the stages of `make test-full` that are too long for every commit. CONTRIBUTING.md describes them.
+# Runs the stages of `make test-full` that are too long for every commit, and measures coverage. See CONTRIBUTING.md.
 name: Weekly
 
 on:
@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long, lowest-extras, mutants, wheel-git, pythons, newest, rabbitmq4, postgres13, postgres-newest]
+        stage: [long, lowest-extras, mutants, wheel-git, pythons, newest, rabbitmq4, postgres13, postgres-newest, coverage]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container: # the same as in ci.yml
@@ -43,4 +43,6 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.stage }}
-          path: build/tests
+          path: |
+            build/tests
+            build/coverage

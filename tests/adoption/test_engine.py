@@ -30,6 +30,7 @@ def active_records(app):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("adoption-resumes")
 def test_repeatedly_interrupted_adoption_keeps_the_copy_closed_until_it_finishes(rig, url, request, monkeypatch):
     rig.populate("acme", "zenith")
@@ -103,6 +104,8 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.promise("adoption-stops-inherited-work")
 @pytest.mark.parametrize("release", ["0.3.0", "0.6.0", "0.7.0"])
 @pytest.mark.full_except("0.7.0")

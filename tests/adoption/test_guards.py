@@ -5,11 +5,11 @@ import shutil
 from contextlib import suppress
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.copies import copy_of
 from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import POLICY, Swept
 from tests.support.table_scan import read_tables
+from tests.support.waiting import until
 
 from redrive import ConfigError, Conflict, EnvironmentMismatch, Forbidden, NotFound, Redrive
 from redrive.domain.actor import Actor, Role

@@ -10,8 +10,9 @@ import pytest
 from tests.alerts.rig import survey_after
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
 from tests.support.reads_support import REFUSED
+from tests.support.waiting import NEVER_S, until_async
 
 from redrive import DestinationSettings, Permanent, Policy, Redrive, WorkerSettings, __version__
 from redrive.domain.delivery import AttemptCompletion
@@ -101,6 +102,8 @@ def test_one_dead_letter_alerts_until_it_is_acknowledged_and_again_if_its_replay
     assert shop.app.operations.verify().problems == ()
 
 
+@pytest.mark.critical
+@pytest.mark.real_migrations
 def test_dead_letter_from_before_the_upgrade_is_a_warning_until_it_is_acknowledged(shop, url):
     shop.run(1)
     table = "dead_letter" if url.startswith("sqlite") else "redrive.dead_letter"
@@ -265,7 +268,7 @@ def test_notice_names_the_only_tenant_until_the_failure_spreads(shop, max_attemp
 
 
 def test_job_that_a_deploy_interrupts_keeps_its_lease_and_is_then_reported_as_interrupted(shop, url, monkeypatch):
-    monkeypatch.setattr(engine, "FINAL_FLUSH_TIMEOUT_S", 60)
+    monkeypatch.setattr(engine, "FINAL_FLUSH_TIMEOUT_S", NEVER_S)
     app, started = shop.app, []
     settings = WorkerSettings(drain_s=0.01)
     with Redrive(url, environment=app.environment, clock=shop.clock, worker=settings) as old_release:
@@ -276,11 +279,11 @@ def test_job_that_a_deploy_interrupts_keeps_its_lease_and_is_then_reported_as_in
             try:
                 await asyncio.Event().wait()
             finally:  # slow cleanup
-                await until(lambda: not app.operations.workers())
+                await until_async(lambda: not app.operations.workers())
 
         async def deploy():
             async with running_worker(old_release):
-                await until(lambda: started)
+                await until_async(lambda: started)
 
         job = export.enqueue()
         asyncio.run(deploy())

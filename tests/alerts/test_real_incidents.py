@@ -7,9 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.alerts.rig import SECRET_PATH, create_app, received, survey_after
-from tests.support.cli_rig import command, environment, receiver, until
+from tests.support.cli_rig import command, environment, receiver
 from tests.support.engine_support import loopback_policy
 from tests.support.services import python
+from tests.support.waiting import until
 
 from redrive import DestinationSettings, JobSpec, Policy, Redrive, WorkerSettings
 from redrive.insight.failures import snapshot
@@ -17,7 +18,7 @@ from redrive.testing import Clock
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.full
-DEADLINE_S = 120
+TIMEOUT_S = 120
 APPLICATION = """
 import pathlib, threading, time, redrive
 
@@ -93,19 +94,19 @@ def run_scenario(name, project):
     started_at = time.monotonic()
     (INCIDENTS | HEALTHY)[name](project)
     if name in HEALTHY:
-        until(project.is_drained, 2 * DEADLINE_S)
+        until(project.is_drained, 2 * TIMEOUT_S)
         return f"{name}: finished after {time.monotonic() - started_at:.0f} s"
-    [opened] = until(lambda: received(project.hooks), DEADLINE_S)
+    [opened] = until(lambda: received(project.hooks), TIMEOUT_S)
     opened_at = time.monotonic()
     (project.folder / "fixed").touch()
     confirmation = ["--yes"] if name == "sequence_stopped" else []  # a terminal would prompt for it
     project.start(*shlex.split(opened["command"])[1:], *confirmation)
     if name == "hanging":  # the command also paused the tenant, which keeps the alert open
-        until(lambda: project.problems() & {"hanging", "paused"} == {"paused"}, DEADLINE_S)
+        until(lambda: project.problems() & {"hanging", "paused"} == {"paused"}, TIMEOUT_S)
         project.start("--app", "shop:app", "resume", "--tenant", "acme", "--reason", "fixed")
-    until(lambda: received(project.hooks)[1:], DEADLINE_S)
+    until(lambda: received(project.hooks)[1:], TIMEOUT_S)
     times = f"opened after {opened_at - started_at:.0f} s, resolved {time.monotonic() - opened_at:.0f} s later"
-    until(project.is_drained, DEADLINE_S)
+    until(project.is_drained, TIMEOUT_S)
     return f"{name}: {times}, by {opened['command']}"
 
 

@@ -11,8 +11,8 @@ import pytest
 from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, report, stop_sequence, survey_after
 from tests.support.cli_rig import receiver
 from tests.support.duties import hurry_duties
-from tests.support.engine_support import until
 from tests.support.fleet_support import execute
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
 from redrive import WorkerSettings
 from redrive.alerts import duty, sending, store
@@ -81,10 +81,11 @@ def test_fleet_that_scales_to_zero_reports_a_stopped_sequence_and_its_end(app, c
     assert [(tenant, b"acme" in bytes(payload)) for tenant, payload in jobs] == [(store.TENANT, False)] * 2
 
 
+@pytest.mark.critical
 def test_simultaneous_workers_record_and_lease_a_notice_once(app, clock, incidents):
     survey_after(app, clock, 0)
     clock.advance(30)
-    barrier = threading.Barrier(2, timeout=30)
+    barrier = threading.Barrier(2, timeout=DEADLINE_S)
 
     def survey(tx, now):
         barrier.wait()
@@ -100,6 +101,7 @@ def test_simultaneous_workers_record_and_lease_a_notice_once(app, clock, inciden
         assert sum(threads.map(work, range(2))) == 1
 
 
+@pytest.mark.critical
 def test_notice_of_a_killed_worker_is_sent_by_another(app, clock, hooks, incidents):
     survey_after(app, clock, 0)
     clock.advance(30)
@@ -155,8 +157,8 @@ def test_handler_gets_notices_in_a_dedicated_worker_whose_slots_and_limits_are_f
         stop = asyncio.Event()
         task = asyncio.create_task(app.work(stop=stop))
         try:
-            await until(lambda: started.is_set() and execute(url, "SELECT 1 FROM {s}alert_group"))
-            await until(lambda: clock.advance(1) or notices)
+            await until_async(lambda: started.is_set() and execute(url, "SELECT 1 FROM {s}alert_group"))
+            await until_async(lambda: clock.advance(1) or notices)
         finally:
             release.set()
             stop.set()
@@ -179,7 +181,7 @@ def test_handler_that_hangs_or_raises_is_retried(app, clock, incidents, monkeypa
     @app.handler("page", store_error_message=True)
     def page(context, notice):
         if context.attempt == 1:
-            release.wait(60)
+            release.wait(NEVER_S)
         elif context.attempt == 2:
             raise KeyError(notice["summary"])
 

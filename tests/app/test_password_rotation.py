@@ -12,9 +12,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import environment, until
+from tests.support.cli_rig import environment
 from tests.support.pages import ROOT
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import until
 
 from redrive import UNIQUE, Policy, Redrive
 

@@ -11,7 +11,8 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, run, spawn, wait_for_exit
+from tests.support.waiting import DEADLINE_S, until
 
 
 @pytest.fixture(autouse=True)
@@ -37,10 +38,10 @@ def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
     process = spawn("up", cwd=folder)
     try:
         (link,) = re.findall(r"http://127\.0\.0\.1:\d+/sign-in/\S+", wait_for_stderr_line(process, "console: "))
-        with urllib.request.urlopen(link, timeout=10) as response:
+        with urllib.request.urlopen(link, timeout=DEADLINE_S) as response:
             assert b"You are signed in" in response.read()
         with pytest.raises(urllib.error.HTTPError, match="401") as refused:
-            urllib.request.urlopen(link, timeout=10)
+            urllib.request.urlopen(link, timeout=DEADLINE_S)
         refused.value.close()
         until(lambda: "running" in ok("worker", "list").out)
     finally:

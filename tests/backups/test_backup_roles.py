@@ -20,7 +20,7 @@ from redrive.ledger import opening
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import migrate
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("backups-keep-working")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("backups-keep-working")]
 
 ENVIRONMENT = "development"
 ALL = migrate.migrations()
@@ -89,6 +89,7 @@ def backup_warnings(database: ManagedDatabase) -> list[tuple[str, str | None]]:
     return [(result.value, result.advice) for result in results if result.check == "backup role"]
 
 
+@pytest.mark.real_migrations
 @pytest.mark.parametrize("install", [init_and_install, run_printed_scripts])
 def test_only_roles_that_can_dump_everything_get_access(
     shop: ManagedDatabase, install: Callable[[ManagedDatabase], None]
@@ -120,6 +121,7 @@ def test_only_roles_that_can_dump_everything_get_access(
     shop.run("INSERT INTO hold (id) VALUES (1)", "one_tenant")
 
 
+@pytest.mark.real_migrations
 def test_init_and_install_name_the_roles_that_they_grant(shop: ManagedDatabase, tmp_path: Path) -> None:
     role = f'Night\'s: "job" 100% $$ {shop.role("backup")}'
     quoted = '"' + role.replace('"', '""') + '"'
@@ -133,6 +135,7 @@ def test_init_and_install_name_the_roles_that_they_grant(shop: ManagedDatabase, 
     assert grantees(shop) == {quoted}
 
 
+@pytest.mark.real_migrations
 def test_init_in_an_empty_database_grants_nothing(empty: ManagedDatabase) -> None:
     empty.add_role("stranger")
     empty.add_role("sequence_reader", "CREATE SEQUENCE numbers; GRANT SELECT ON numbers TO {role}")
@@ -141,6 +144,7 @@ def test_init_in_an_empty_database_grants_nothing(empty: ManagedDatabase) -> Non
     assert backup_warnings(empty) == []
 
 
+@pytest.mark.real_migrations
 def test_init_grants_nothing_for_grants_to_public_and_says_so_first(shop: ManagedDatabase) -> None:
     shop.run(READ_PUBLIC.format(role="PUBLIC"))
     shop.add_role("stranger")
@@ -151,6 +155,7 @@ def test_init_grants_nothing_for_grants_to_public_and_says_so_first(shop: Manage
     assert "PUBLIC" in messages[0]
 
 
+@pytest.mark.real_migrations
 @pytest.mark.parametrize(("schema", "error"), [("redrive", Conflict), ("redrive_cleanup", ConfigError)])
 def test_init_and_install_refuse_if_they_may_not_grant_access_to_their_schema(
     shop: ManagedDatabase, schema: str, error: type[Conflict | ConfigError]
@@ -204,6 +209,7 @@ def test_install_names_a_role_that_dumps_everything_but_the_ledger(
     assert grantees(shop) == set()
 
 
+@pytest.mark.real_migrations
 @pytest.mark.parametrize("method", ["command", "script"])
 def test_migration_gives_new_tables_and_sequences_the_grants_that_all_others_have(
     empty: ManagedDatabase, monkeypatch: pytest.MonkeyPatch, method: str
@@ -235,6 +241,7 @@ def test_migration_gives_new_tables_and_sequences_the_grants_that_all_others_hav
     assert empty.can_dump("backup")
 
 
+@pytest.mark.real_migrations
 @pytest.mark.full_except("0.7.0")
 @pytest.mark.parametrize("releases", [("0.6.0", "0.7.0"), ("0.6.0",), ("0.3.0",)], ids="-".join)
 def test_upgrade_leaves_roles_without_default_privileges_complete(

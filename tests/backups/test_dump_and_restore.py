@@ -16,7 +16,7 @@ from tests.support.services.postgres import PostgresServer
 from redrive import Redrive
 from redrive.ledger import opening
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("backups-keep-working")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("backups-keep-working")]
 
 
 class Form(NamedTuple):
@@ -129,6 +129,7 @@ def test_backup_through_a_row_security_policy_restores_the_archive_of_a_dropped_
 
 
 @pytest.mark.full
+@pytest.mark.real_migrations
 @pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
 def test_backups_work_after_an_upgrade_with_archives(postgres: PostgresServer, tmp_path: Path, version: str) -> None:
     (tmp_path / "redrive.toml").write_text(

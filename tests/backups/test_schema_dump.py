@@ -16,7 +16,7 @@ from redrive.ledger import opening
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import migrate
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 HOLDS = {"table": "hold", "tenant": "tenant"}
 CLEANUP = {"notes": {"table": "note", "tenant": "tenant", "age": "at", "keep": "30d", "holds": HOLDS}}
 
@@ -45,6 +45,7 @@ def row_counts(database: ManagedDatabase) -> dict[str, int]:
     return {name: len(rows) for name, rows in database.contents().items() if name.startswith("redrive.")}
 
 
+@pytest.mark.real_migrations
 def test_init_completes_the_ledger_and_a_sweep_obeys_holds(copy: ManagedDatabase) -> None:
     copy.run("INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'held', '2020-01-01')")
     copy.run("INSERT INTO hold VALUES ('held')")
@@ -60,6 +61,7 @@ def test_init_completes_the_ledger_and_a_sweep_obeys_holds(copy: ManagedDatabase
 
 
 @pytest.mark.full
+@pytest.mark.real_migrations
 def test_dump_of_an_older_schema_is_completed_and_migrated(
     copy: ManagedDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,11 +14,12 @@ from typing import Any
 import pytest
 import redis
 from botocore.client import BaseClient
-from tests.support.cli_rig import call, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import call, ok, run, spawn, wait_for_exit
 from tests.support.console_rig import console_rig
 from tests.support.exposition import read
 from tests.support.services.brokers import RedisServer
 from tests.support.source_rig import FIXTURES, Source, captured_log, running_worker
+from tests.support.waiting import until
 
 from redrive import Redrive, Retry
 from redrive.domain.actor import Role
@@ -30,9 +31,8 @@ pytestmark = pytest.mark.slow
 
 APP = """
 from redrive import Policy, Redrive
-from redrive.worker.settings import WorkerSettings
 
-app = Redrive(worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
+app = Redrive()
 
 
 @app.handler("ship", policy=Policy(max_attempts=30, base="1ms", cap="10ms"))
@@ -171,14 +171,15 @@ def test_a_job_that_delays_an_idle_workers_exit_does_not_restart_its_consumers(
 def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:
     source.create(quick_redelivery=True)
     Path("shipping.py").write_text(APP)
+    command = (*WORKER, "--lease", "1s", "--reap", "50ms")
     share = messages // kills
     for turn in range(kills):
         source.publish(range(turn * share, (turn + 1) * share))
         if turn % 3 < 2:
             point = ("enqueue.before_commit:1", "enqueue.after_commit:1")[turn % 3]
-            worker = spawn(*WORKER, cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
+            worker = spawn(*command, cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
         else:
-            worker = spawn(*WORKER, cwd=Path.cwd())
+            worker = spawn(*command, cwd=Path.cwd())
             try:
                 until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
             finally:
@@ -186,7 +187,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
         assert wait_for_exit(worker).code == -signal.SIGKILL
     source.publish([messages])  # so that the last worker has started before it is stopped
     messages += 1
-    worker = spawn(*WORKER, cwd=Path.cwd())
+    worker = spawn(*command, cwd=Path.cwd())
     try:
         until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
         until(lambda: not source.remaining())
@@ -267,7 +268,7 @@ def test_a_poison_message_stays_if_the_dead_letter_queue_is_missing(source: Sour
     attempts = record(app)
     app.run(burst=True)
     assert len(attempts) == 2
-    until(lambda: source.remaining() == 1, 20)
+    until(lambda: source.remaining() == 1)
     source.create()
     app.run(burst=True)
     assert source.dead_bodies() == ["poison"]

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 from tests.support.broker_rig import connect, new_queue
-from tests.support.cli_rig import until
 from tests.support.source_rig import running_worker
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.broker import ReceivedMessage

@@ -16,8 +16,9 @@ import bullmq
 import pytest
 from starlette.testclient import TestClient
 from tests.support.broker_rig import node_worker
-from tests.support.cli_rig import ok, until
+from tests.support.cli_rig import ok
 from tests.support.import_rig import configure, consuming, import_letters, running, worker
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.console import Console

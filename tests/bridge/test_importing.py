@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.support.broker_rig import node_worker
-from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, run, spawn, wait_for_exit
 from tests.support.import_rig import (
     REPLAY,
     TIMEOUT_S,
@@ -30,6 +30,7 @@ from tests.support.import_rig import (
     stored_bodies,
     worker,
 )
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.letters import formats, importer
@@ -152,6 +153,7 @@ def test_dead_letter_from_an_unconfigured_queue_is_replayable_once_the_queue_is_
     assert rabbit.depth(rabbit.orders) == 0
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize(("count", "kills"), [(800, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
 @pytest.mark.promise("import-loses-nothing")
 def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, count: int, kills: int) -> None:

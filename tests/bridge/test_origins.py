@@ -14,9 +14,10 @@ import boto3
 import pytest
 import redis
 from tests.support.broker_rig import connect, new_queue
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.import_rig import Rabbit, configure
 from tests.support.source_rig import running_worker
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.adapters.sqs import SqsAdapter

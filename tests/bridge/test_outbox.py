@@ -14,8 +14,9 @@ from typing import Any
 import psycopg
 import pytest
 from tests.support.broker_rig import connect, new_queue, node_worker
-from tests.support.cli_rig import ok, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, spawn, wait_for_exit
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive import JobSpec, Redrive
 from redrive.bridge.message import ID_HEADER

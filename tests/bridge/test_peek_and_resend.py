@@ -17,7 +17,7 @@ from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 from starlette.testclient import TestClient
 from tests.support.broker_rig import connect, node_worker
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.import_rig import (
     REPLAY,
     TIMEOUT_S,
@@ -29,6 +29,7 @@ from tests.support.import_rig import (
     stored_bodies,
     worker,
 )
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.adapters import sqs_dead_letters

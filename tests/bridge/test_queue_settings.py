@@ -134,6 +134,7 @@ def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> No
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize(
     "statement",
     [

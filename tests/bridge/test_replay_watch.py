@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from celery import Celery
 from tests.support.broker_rig import new_queue, node_queue
-from tests.support.cli_rig import until
 from tests.support.import_rig import Rabbit, Sqs
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.adapters.sqs import SqsAdapter

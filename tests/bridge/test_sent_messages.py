@@ -144,6 +144,7 @@ def test_tenants_job_can_send_to_a_group_without_naming_a_tenant(app: Redrive) -
 
 
 @pytest.mark.slow
+@pytest.mark.rabbitmq
 def test_routing_key_and_properties_reach_rabbitmq(request: pytest.FixtureRequest, app: Redrive) -> None:
     table = new_queue(request, "rabbitmq")
     table |= {"exchange": table["queue"], "routing_key": "order.*"}

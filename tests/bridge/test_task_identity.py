@@ -148,6 +148,7 @@ def test_further_failures_add_bounded_evidence_once(rig: TaskRig, kind: str) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_reports_have_the_same_result_in_any_order(rig: TaskRig) -> None:
     for number, order in enumerate(itertools.permutations(range(3))):
         for name, succeeded_at in (("closed", EARLIER + 3), ("open", EARLIER + 1)):
@@ -161,6 +162,7 @@ def test_reports_have_the_same_result_in_any_order(rig: TaskRig) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.full_except("postgres")
 def test_concurrent_importers_store_one_dead_letter(rig: TaskRig) -> None:
     reports = [failure(EARLIER + number, id=name) for name in ("open", "closed") for number in range(4)]

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.support.cleanup_rig import Shop
-from tests.support.cli_rig import ok, until
+from tests.support.cli_rig import ok
+from tests.support.waiting import until
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 from tests.support.cleanup_rig import AT, POLICY, SHORT_LEASE, SWEEP, Shop, run_worker
-from tests.support.cli_rig import environment, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import environment, ok, run, spawn, wait_for_exit
 from tests.support.services.needs import required
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
 def test_sweep_deletes_expired_rows_except_those_under_legal_hold(shop: Shop) -> None:

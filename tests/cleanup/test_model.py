@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.model_tables import CASCADE, FLAG, FUTURE, ID, NOTES, OLD, UNTENANTED, ago, notes, sweep, table
-from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, Swept
+from tests.support.waiting import until
 
 from redrive.cleanup.database.tables import PARTITION
 
@@ -244,6 +244,7 @@ RACES = {
 }
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
 @pytest.mark.full_except("row flag")

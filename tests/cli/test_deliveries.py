@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import APP, LOCAL, Receiver, call, ok, receiver, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import APP, LOCAL, Receiver, call, ok, receiver, run, spawn, wait_for_exit
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 

@@ -88,6 +88,7 @@ def row(output: str, destination: str) -> list[int]:
     return [int(figure.replace(",", "")) for figure in match[1].split()]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("demo", "demo-verify")
 def test_crash_demo_finishes_in_under_a_minute_with_no_guarantee_violated(demo: Demo) -> None:
     assert (demo.status, demo.errors) == (0, ""), demo.output + demo.errors
@@ -120,6 +121,7 @@ def test_demo_prints_consistent_delivery_and_attempt_counts_for_each_destination
     assert re.search(r"flaky +attempts_exhausted +\w+ +\d+\b", demo.output)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("demo-shows")
 def test_output_shows_a_timeline_of_a_killed_attempt(demo: Demo) -> None:
     killed = re.search(r"Worker \d+ got SIGKILL after \d+ requests, with (\d+) attempts open", demo.output)

@@ -291,6 +291,7 @@ def check_administration(cli: Operator) -> None:
     cli.dry("ledger rehearse")
 
 
+@pytest.mark.real_migrations
 def test_dry_run_of_init_creates_neither_ledger_nor_configuration(
     url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -106,11 +106,13 @@ def test_suggestions_lead_from_installing_a_policy_to_its_report(user: Walkthrou
     assert user.enter(suggestion(started)).splitlines()[1].split()[:5] == ["acme", "done", "2", "1", "1"]
 
 
+@pytest.mark.real_migrations
 def test_init_suggests_all_three_kinds_of_work_for_a_new_ledger_only(user: Walkthrough) -> None:
     assert all(fact in user.output for fact in ("@app.task", "redrive publish", "redrive sweep install"))
     assert "redrive publish" not in user.enter("redrive init")
 
 
+@pytest.mark.real_migrations
 def test_init_does_not_guess_the_import_path_of_the_application(tmp_path: Path) -> None:
     with walkthrough(tmp_path) as user:
         assert re.findall(r"up --app (\S+)", user.enter("redrive init")) == ["MODULE:ATTR"]

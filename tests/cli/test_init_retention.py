@@ -14,7 +14,7 @@ from redrive.config.settings import load
 from redrive.domain.units import DAY
 from redrive.ledger.tables.retention import RetentionRules
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
 
 
 @pytest.fixture(autouse=True)

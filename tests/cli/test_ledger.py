@@ -90,6 +90,7 @@ def assert_no_password(result: CliResult, code: int = 0) -> CliResult:
 
 
 @pytest.mark.slow
+@pytest.mark.real_migrations
 @pytest.mark.promise("postgres-url")
 def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: Path) -> None:
     redacted_url = ledger.replace(f":{PASSWORD}", "")
@@ -111,6 +112,8 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.promise("postgres-migrations")
 def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> None:
     result = assert_no_password(run("migrate"), 1)
@@ -124,6 +127,8 @@ def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.promise("deploy-two-phases")
 def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ok("init")
@@ -175,6 +180,7 @@ def test_error_about_conflicting_ledger_urls_omits_their_passwords(ledger: str, 
     assert f"{ledger.replace(':' + PASSWORD, '')}x" in result.error["message"]
 
 
+@pytest.mark.real_migrations
 @pytest.mark.promise("postgres-url")
 @pytest.mark.parametrize("command", ["init", "migrate", "check"])
 def test_connection_errors_omit_the_password(command: str, postgres: PostgresServer) -> None:
@@ -420,6 +426,7 @@ def test_pooler_startup_errors_are_reported_as_config_errors(refusal: str) -> No
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
+@pytest.mark.real_migrations
 def test_check_command_fails_on_an_uninitialized_sqlite_database_and_passes_after_init(folder: Path) -> None:
     assert run("check").code == 1
     (folder / "redrive.db").touch()

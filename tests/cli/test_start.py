@@ -33,6 +33,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.slow
+@pytest.mark.real_migrations
 @pytest.mark.promise("cli-commands")
 def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
     result = ok("init")
@@ -54,6 +55,8 @@ def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.promise("migrations", "cli-commands")
 def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> None:
     (folder / "redrive.db").touch()
@@ -67,6 +70,7 @@ def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> Non
     assert ok("status").code == 0
 
 
+@pytest.mark.real_migrations
 def test_migrate_does_not_create_a_missing_database_file(folder: Path) -> None:
     result = run("migrate")
     assert (result.code, result.out) == (1, "")
@@ -211,6 +215,7 @@ def test_environment_mismatch_exits_4_and_changes_nothing(folder: Path) -> None:
     assert (folder / "redrive.db").read_bytes() == before
 
 
+@pytest.mark.real_migrations
 @pytest.mark.promise("cli-exit-codes")
 def test_missing_ledger_exits_1_and_suggests_init(folder: Path) -> None:
     for arguments in (["status"], ["delivery", "list"], ["up"], ["publish", "a.b", "{}", "--unique"]):

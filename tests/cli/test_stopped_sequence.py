@@ -34,6 +34,7 @@ def test_dead_letter_names_its_sequence(jobs, command):
     assert SEQUENCE in ok(command, jobs[0]).out
 
 
+@pytest.mark.critical
 def test_list_selects_a_lock(jobs):
     assert [item["id"] for item in ok("delivery", "list", "--lock", "1", "-o", "jsonl").lines] == [jobs[1]]
 

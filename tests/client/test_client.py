@@ -14,6 +14,7 @@ from uuid import uuid4
 
 import pytest
 from tests.support.console_rig import BUSY, OK, ConsoleRig, console_rig
+from tests.support.waiting import DEADLINE_S
 
 from redrive import JobSpec, Policy
 from redrive.api import Api
@@ -218,7 +219,7 @@ def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig, monke
         server = AsgiServer(Api(testbed.app), "127.0.0.1", port, only=True)
         listening.set()
         try:
-            assert future.result(20).created
+            assert future.result(DEADLINE_S).created
             with pytest.raises(Unauthenticated), Client(server.address, "redrive_x") as unauthenticated:
                 unauthenticated.operations.due()
         finally:
@@ -227,12 +228,13 @@ def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig, monke
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("api-at-once")
 def test_two_hundred_concurrent_clients_all_succeed(testbed: ConsoleRig, address: str) -> None:
     token, start = testbed.token("ada"), threading.Barrier(200)
 
     def publish(number: int) -> bool:
-        start.wait(30)
+        start.wait(DEADLINE_S)
         with Client(address, token) as client:
             return client.publish("order.paid", {"n": number}, event_id=number).created
 

@@ -18,7 +18,7 @@ from tests.compatibility.upgrades import (
 
 from redrive import Redrive
 
-pytestmark = pytest.mark.promise("ledger-copy")
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical, pytest.mark.promise("ledger-copy")]
 
 
 @pytest.mark.parametrize("release", RELEASES)

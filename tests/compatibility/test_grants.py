@@ -15,7 +15,7 @@ from redrive import DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.erasure.engine import TenantEraser
 
-pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.full]
+pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.real_migrations, pytest.mark.full]
 PRODUCER = """
 GRANT USAGE ON SCHEMA redrive TO {role};
 GRANT SELECT ON redrive.ledger, redrive.handler, redrive.destination, redrive.subscription, redrive.schema_migration

@@ -29,6 +29,8 @@ from redrive.ledger.limits import gate_names
 from redrive.recovery import access, preview
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 ADMIN = Actor("admin", Role.ADMIN)
 ACME = Actor("support", Role.OPERATOR, tenants=frozenset({"acme"}), event_types=frozenset({"order.*"}))
 SETTINGS = DestinationSettings("https://example.com/hooks")

@@ -19,6 +19,8 @@ from tests.compatibility.upgrades import (
 
 from redrive import Redrive
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")

@@ -19,6 +19,8 @@ from redrive import Redrive
 from redrive.errors import LedgerVersion
 from redrive.ledger import opening
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 SHOP = """
 import json, os, pathlib, signal
 from redrive import NoOp, Permanent, Policy, Redrive

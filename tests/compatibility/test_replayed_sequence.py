@@ -8,7 +8,7 @@ from tests.compatibility.replayed_sequence import replay_sequence
 
 from redrive import Redrive
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("sequence-dead-letters")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("sequence-dead-letters")]
 
 
 def problems(url):

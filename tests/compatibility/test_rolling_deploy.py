@@ -14,12 +14,15 @@ import pytest
 from packaging.version import Version
 from tests.compatibility.record import extract
 from tests.compatibility.release_rig import DEFAULT_BUILD, KEYS, RELEASES, Release, current_release
-from tests.support.cli_rig import until, wait_for_exit
+from tests.support.cli_rig import wait_for_exit
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 import redrive
 from redrive import Policy, Redrive, __version__
 from redrive.errors import LedgerVersion
+
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
 APP = """
 import json, os, pathlib, time

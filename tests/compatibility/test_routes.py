@@ -14,6 +14,8 @@ from tests.support.history import git
 
 from redrive.api.openapi import openapi
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 RELEASES = commits(since="0.3.0+35eea32")
 LOWER_BOUNDS = ("minimum", "minLength", "minItems")
 UPPER_BOUNDS = ("maximum", "maxLength", "maxItems")

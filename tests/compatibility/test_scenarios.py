@@ -10,6 +10,8 @@ import pytest
 from tests.compatibility import record, scenarios, transcript
 from tests.compatibility.expectations import ON_PURPOSE, SOURCE
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 CASES = [
     pytest.param(path.parent, dialect, id=f"{path.parents[1].name}-{path.parent.name}-{dialect}")
     for path in sorted(record.HERE.glob("*/*/session.txt"))

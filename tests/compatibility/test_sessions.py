@@ -8,6 +8,8 @@ import pytest
 from tests.compatibility import transcript
 from tests.compatibility.expectations import ON_PURPOSE, SOURCE
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/session.txt"))
 RETENTION_RAN = "`redrive status -o json`: retention.ran_at was None, and is "

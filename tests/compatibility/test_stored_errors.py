@@ -6,6 +6,8 @@ import pytest
 
 from redrive.worker.outcomes import error_name
 
+pytestmark = pytest.mark.real_migrations
+
 
 @pytest.mark.parametrize(
     "stored_name",

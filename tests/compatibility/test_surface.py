@@ -13,6 +13,8 @@ from tests.support.history import git
 
 from redrive.cli.main import app
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 ALL_RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
 RECORDS = [path for path in ALL_RECORDS if Version(path.parent.name) <= record.LAST_WITH_INTERNALS]
 PUBLIC_RECORDS = [path for path in ALL_RECORDS if path not in RECORDS]

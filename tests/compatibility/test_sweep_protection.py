@@ -20,7 +20,7 @@ from redrive import Redrive
 from redrive.cleanup.deletion.batch import POLICY_MISMATCH
 from redrive.domain.units import MINUTE
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("upgrade-deletes-no-more")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("upgrade-deletes-no-more")]
 
 SWEEP = """
 import json, sys

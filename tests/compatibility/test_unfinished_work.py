@@ -11,6 +11,8 @@ import pytest
 from tests.compatibility import record, transcript
 from tests.compatibility.upgrades import BASELINE, check_upgrade
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")

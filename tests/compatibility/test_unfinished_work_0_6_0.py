@@ -13,7 +13,7 @@ from uuid import UUID
 import psycopg
 import pytest
 from tests.compatibility import evidence, record, transcript
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility.upgrades import finish_replay, migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
@@ -22,7 +22,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.receiver import verify
 from redrive.recovery.preview import Selection
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "0.6.0"
 
 
@@ -71,11 +71,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             app.run(until_idle=True)
             assert [app.operations.show(unfinished[key]).hold for key in ("invoice", "thank")] == ["blocked"] * 2
             replay = app.plans.create(Selection(DeadLetterFilter(handler="step")), reason="fixed", start=True)
-            deadline = time.monotonic() + 60
-            while app.releases.going_out():
-                assert time.monotonic() < deadline
-                app.releases.step(replay.id)
-                app.run(until_idle=True)
+            finish_replay(app, replay.id)
 
             assert {app.operations.show(name).disposition for name in unfinished.values()} == {"delivered"}
             assert app.results.wait(unfinished["pending"], 10) == f"{UUID(int=8)!r} {{'request': 8}}"

@@ -18,7 +18,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.errors import ConfigError
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "0.7.0"
 
 

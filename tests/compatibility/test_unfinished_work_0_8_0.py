@@ -17,7 +17,7 @@ from tests.support.raw_sql import execute
 
 from redrive import AddressPolicy
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "0.8.0"
 
 

@@ -19,7 +19,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.webhooks.services import DeclaredServices
 
-pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "0.9.0"
 
 

@@ -18,6 +18,8 @@ from typing import Any
 import pytest
 from tests.compatibility import evidence, transcript
 from tests.support.cli_rig import receiver
+from tests.support.waiting import until
+from tests.support.worker_time import LeaseClock
 
 from redrive import Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
@@ -45,10 +47,10 @@ SWEEPS = ("notes:2026-01-01T00:00Z", "uploads:2026-01-01T00:00Z")
 def check(release: str, description: str, url: str) -> None:
     """Take over the ledger at ``url``, which the release's own code has left and described."""
     before = json.loads(description)
-    with receiver() as server:
+    with receiver() as server, pytest.MonkeyPatch.context() as monkeypatch:
         # A short lease: what the release left leased is lost, and a worker that starts waits for others in proportion.
         worker = WorkerSettings(slots=10, solo_children=0, lease_s=2)
-        app = Redrive(url, clock=soon_after(before), worker=worker)
+        app = Redrive(url, clock=soon_after(before, LeaseClock(monkeypatch).seconds), worker=worker)
         app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
         executed_ids: list[str] = []
         for name in HANDLERS:
@@ -97,11 +99,22 @@ def is_ambiguity_correction(text: str, before: dict[str, Any]) -> bool:
     return any(outcome["category"] == "handler_error" for outcome in outcomes)
 
 
-def soon_after(snapshot: dict[str, Any]) -> Callable[[], int]:
+def finish_replay(app: Redrive, replay_id: str) -> None:
+    """Release and run a replay's deliveries until no replay is running."""
+
+    def step() -> bool:
+        app.releases.step(replay_id)
+        app.run(until_idle=True)
+        return not app.releases.going_out()
+
+    until(step)
+
+
+def soon_after(snapshot: dict[str, Any], seconds: Callable[[], float] = time.monotonic) -> Callable[[], int]:
     """A clock that goes on an hour and a half after a ledger was left: its work is due, and has not grown too old."""
     times = [entry["at"] for delivery in snapshot.values() if "timeline" in delivery for entry in delivery["timeline"]]
-    offset_s = datetime.fromisoformat(max(times)).timestamp() + 5400 - time.monotonic()
-    return lambda: int((offset_s + time.monotonic()) * 1_000_000)
+    offset_s = datetime.fromisoformat(max(times)).timestamp() + 5400 - seconds()
+    return lambda: int((offset_s + seconds()) * 1_000_000)
 
 
 def unblock_all_work(app: Redrive, url: str) -> None:
@@ -127,7 +140,9 @@ def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, descr
         with shop["database"].connect() as db:
             return sorted(db.exec_driver_sql(query).scalars())
 
-    app = shop["build"](clock=soon_after(before), worker=WorkerSettings(solo_children=0, lease_s=2))
+    app = shop["build"](
+        clock=soon_after(before, LeaseClock(monkeypatch).seconds), worker=WorkerSettings(solo_children=0, lease_s=2)
+    )
     hourly = []
     app.schedule("hourly", every="1h")(lambda ctx, job: hourly.append(job["due"]))
     with app:
@@ -151,11 +166,7 @@ def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, descr
         assert "done" in [plan.state for plan in app.plans.list()]
 
         app.operations.pausing.resume(Gate(GateKind.TENANT, "globex"), reason="upgraded")
-        deadline = time.monotonic() + 60
-        while app.releases.going_out():
-            assert time.monotonic() < deadline
-            app.releases.step(replay.id)
-            app.run(until_idle=True)
+        finish_replay(app, replay.id)
 
         assert app.plans.show(replay.id).delivered == 4
         assert column("SELECT id FROM note") == [5, 8], "the held row and the recent row remain"

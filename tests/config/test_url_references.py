@@ -43,6 +43,7 @@ def test_unusable_variable_is_named_unless_overridden(
     assert getattr(load({name: URLS[name]}), name) == URLS[name]
 
 
+@pytest.mark.real_migrations
 def test_init_records_the_reference_instead_of_its_value(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_URL", "sqlite:///first.db")
     ok("init", "--ledger", "env:SHOP_URL")

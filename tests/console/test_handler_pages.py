@@ -69,6 +69,7 @@ def test_a_workers_attempts_appear_in_every_range(scenario: ConsoleRig) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_reports_of_several_workers_add_up_and_quantiles_are_within_ten_percent(scenario: ConsoleRig) -> None:
     generator = random.Random(1)
     durations = [round(generator.lognormvariate(11, 1.5)) for _ in range(1200)]

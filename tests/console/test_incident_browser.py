@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect
-from tests.support.cli_rig import LOCAL, SECRET, ok, receiver, until
+from tests.support.cli_rig import LOCAL, SECRET, ok, receiver
 from tests.support.console_people import PageDriver, launch_browser, serve_console, signed_in_page
 from tests.support.console_rig import UNSURE, console_rig
 from tests.support.services.nginx import behind_nginx
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.domain.actor import Role

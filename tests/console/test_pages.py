@@ -34,6 +34,7 @@ from tests.support.console_rig import (
     swept_app,
 )
 from tests.support.reads_support import LEDGERS, ledger_location
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 from redrive import AddressPolicy, DestinationSettings, Policy, Redrive
@@ -444,11 +445,14 @@ def sign_in_another(client: TestClient, token: str) -> TestClient:
 
 def wait_for_page(client: TestClient, page: str) -> str:
     """Refresh a page until its background task finishes."""
-    deadline = time.monotonic() + 30
-    while 'aria-busy="true"' in page:
-        assert time.monotonic() < deadline, visible(page)
-        time.sleep(0.02)
-        page = client.get(link(page, "Refresh")).text
+
+    def is_ready() -> bool:
+        nonlocal page
+        if is_busy := 'aria-busy="true"' in page:
+            page = client.get(link(page, "Refresh")).text
+        return not is_busy
+
+    until(is_ready)
     return page
 
 
@@ -983,6 +987,7 @@ def test_paused_destination_shows_its_test_result(testbed: ConsoleRig) -> None:
             assert mentions(page_text(ops, plan), "Next step: resume shop", "succeeded")
 
 
+@pytest.mark.critical
 @pytest.mark.promise("console-settings")
 def test_settings_form_saves_changes_and_detects_conflicts(testbed: ConsoleRig) -> None:
     identifier = testbed.destination("portal")
@@ -1050,6 +1055,7 @@ def test_limits_form_saves_changes_and_shows_their_author(testbed: ConsoleRig) -
     assert "Rate 5/s" not in visible(page)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("console-settings")
 @pytest.mark.parametrize("testbed", LEDGERS, indirect=True)
 def test_limits_form_preserves_concurrent_changes(testbed: ConsoleRig) -> None:

@@ -14,6 +14,7 @@ from tests.support.console_people import launch_browser
 from tests.support.console_rig import INVALID, SAME_ORIGIN, console_rig
 from tests.support.services.needs import required
 from tests.support.services.nginx import EXAMPLES, Deployment, behind_nginx
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.api import Api
@@ -119,7 +120,7 @@ def test_x_forwarded_for_is_honoured_only_from_a_trusted_proxy(
 
 @pytest.mark.promise("deploy-examples")
 def test_the_log_contains_no_sign_in_link(site: Deployment) -> None:
-    cli_rig.until(lambda: site.url in site.log.read_text())
+    until(lambda: site.url in site.log.read_text())
     assert "/sign-in/" not in site.log.read_text()
 
 

@@ -14,6 +14,8 @@ from tests.support.pages import examples
 from redrive import AddressPolicy, Redrive
 from redrive.testing.inbox import SandboxReceiver
 
+pytestmark = pytest.mark.real_migrations
+
 
 @pytest.fixture(autouse=True)
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

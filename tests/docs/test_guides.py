@@ -15,7 +15,7 @@ from tests.support.pages import examples
 from redrive import Redrive, Unknown
 from redrive.testing import Sandbox
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
 
 Load = Callable[[str], ModuleType]
 

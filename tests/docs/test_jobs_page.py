@@ -10,6 +10,8 @@ import pytest
 from tests.support.cli_rig import call, environment
 from tests.support.pages import examples
 
+pytestmark = pytest.mark.real_migrations
+
 
 @pytest.mark.slow
 @pytest.mark.promise("jobs-page")

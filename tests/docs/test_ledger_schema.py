@@ -5,8 +5,11 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
 from tests.docs.ledger_schema import FOLDER, postgres_schema, sqlite_schema
 from tests.support.pages import ROOT
+
+pytestmark = pytest.mark.real_migrations
 
 
 def documented_lines(name: str) -> list[str]:

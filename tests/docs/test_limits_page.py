@@ -5,6 +5,7 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
+import pytest
 from tests.support.pages import examples
 
 from redrive.config.limits import parse_limits
@@ -14,6 +15,8 @@ from redrive.domain.gates import Rate
 from redrive.insight.why import MAX_WINDOW_US
 from redrive.ledger.stats.load import WINDOW_US
 from redrive.worker.settings import WorkerSettings
+
+pytestmark = pytest.mark.real_migrations
 
 SECOND = 1_000_000
 DOCS = Path(__file__).parents[2] / "docs"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -18,13 +18,15 @@ import psycopg
 import pytest
 import redis
 import urllib3
-from tests.support.cli_rig import until
 from tests.support.hosts import HOSTS, PASSWORD, imitate
 from tests.support.pages import ROOT
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 from tests.support.walkthrough import first_missing_line
 
 from redrive.testing import SandboxReceiver
+
+pytestmark = pytest.mark.real_migrations
 
 README = (ROOT / "README.md").read_text("utf-8")
 TUTORIAL = (ROOT / "docs/start/tutorial.md").read_text("utf-8")

@@ -8,11 +8,14 @@ import signal
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import ok, receiver, spawn, until
+from tests.support.cli_rig import ok, receiver, spawn
 from tests.support.pages import examples
+from tests.support.waiting import DEADLINE_S, until
 from tests.support.walkthrough import Walkthrough, walkthrough
 
 from redrive import Event, Redrive
+
+pytestmark = pytest.mark.real_migrations
 
 FOLDER = """
 allowed_private = ["127.0.0.0/8"]
@@ -53,7 +56,7 @@ def test_documented_resend_and_backfill_send_the_event_under_new_ids(
                 ok(*shlex.split(command)[1:])
         finally:
             worker.send_signal(signal.SIGTERM)
-            worker.communicate(timeout=30)
+            worker.communicate(timeout=DEADLINE_S)
     assert [path for path, _, _ in server.seen] == ["/accounting", "/accounting", "/analytics"]
     assert len({head["webhook-id"] for _, head, _ in server.seen}) == 3
 
@@ -80,7 +83,7 @@ def test_documented_four_commands_replay_dead_letters(tmp_path: Path, monkeypatc
             until(lambda: ok("replay", "list", "-o", "json").json["items"][0]["state"] == "done")
         finally:
             worker.send_signal(signal.SIGTERM)
-            worker.communicate(timeout=30)
+            worker.communicate(timeout=DEADLINE_S)
     original_ids, replayed_ids = (
         {head["webhook-id"] for at, head, _ in server.seen if at == path} for path in ("/hooks", "/v2/hooks")
     )

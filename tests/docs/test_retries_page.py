@@ -13,6 +13,8 @@ from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.worker.settings import WorkerSettings
 
+pytestmark = pytest.mark.real_migrations
+
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "jobs/retries.md").read_text()
 

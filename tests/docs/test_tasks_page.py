@@ -9,11 +9,12 @@ from types import ModuleType
 
 import pytest
 from tests.support.pages import examples
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import ConfigError, Conflict, Permanent, Redrive
 from redrive.testing import Sandbox
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
 
 
 @pytest.fixture
@@ -36,13 +37,12 @@ def test_embedded_worker_runs_the_jobs_that_are_due(shop):
     async def work():
         with redirect_stdout(StringIO()) as output:  # capsys loses the text that a thread prints while it is read
             async with asyncio.timeout(60), shop.background_worker():
-                while output.getvalue().count("invoice for") < 101:
-                    await asyncio.sleep(0.01)
+                await until_async(lambda: output.getvalue().count("invoice for") >= 101)
         return output.getvalue()
 
     output = asyncio.run(work())
     assert [output.count(order) for order in ("A-1", "A-2", "B-")] == [1, 0, 100]
-    assert job.result(timeout=10) == Decimal("9.50")
+    assert job.result(timeout=DEADLINE_S) == Decimal("9.50")
     assert shop.app.operations.result(job.id).state == "delivered"
 
 

@@ -15,7 +15,7 @@ from tests.support.walkthrough import Walkthrough, first_missing_line, walkthrou
 
 from redrive import Redrive
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
 
 
 @pytest.fixture
@@ -90,6 +90,7 @@ def test_archive_guide_restores_the_rows_and_its_task_removes_a_deleted_rows_fil
     assert not attachment.exists()
 
 
+@pytest.mark.critical
 def test_upgrade_guide_migrates_a_ledger_of_the_previous_release(reader: Walkthrough) -> None:
     with closing(sqlite3.connect("redrive.db")) as ledger:
         ledger.executescript((ROOT / "tests/compatibility/0.8.0/sqlite.sql").read_text("utf-8"))

@@ -17,6 +17,8 @@ from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Res
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.signing import Signer, generate_secret
 
+pytestmark = pytest.mark.real_migrations
+
 PAGE = (Path(__file__).parents[2] / "docs" / "webhooks/protocol.md").read_text()
 TABLE = OutcomeTable()
 

@@ -24,6 +24,7 @@ def next_order(weights: dict[int, int], last: int, remaining: int) -> tuple[list
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("weights-are-served")
 @given(WEIGHTS, COUNTS)
 def test_weighted_round_robin_gives_the_same_totals_in_one_call_or_several(

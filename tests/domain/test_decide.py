@@ -45,6 +45,7 @@ def judge(state: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnU
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise(
     "unknown-charged",
     "decide-total",
@@ -169,6 +170,7 @@ def test_every_combination_of_state_outcome_and_policy_yields_a_decision() -> No
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("decide-within-budget")
 @settings(deadline=None, max_examples=150)
 @given(st.integers(0, 2**32), st.integers(1, 12), st.integers(0, 2 * HOUR), POLICIES)

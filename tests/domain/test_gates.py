@@ -80,6 +80,7 @@ steps = st.lists(st.tuples(st.integers(0, 5_000_000), st.integers(0, 50)), min_s
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("rate-within-its-burst")
 @given(sound_rates, st.integers(1, 100), steps)
 def test_token_bucket_never_grants_more_than_burst_plus_rate_in_any_time_window(

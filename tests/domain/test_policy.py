@@ -107,6 +107,7 @@ def test_every_delay_is_a_whole_number_between_floor_and_cap(policy: Policy, att
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @settings(deadline=None)
 @given(any_policy(), st.integers(1, 1000), UNIT, UNIT)
 def test_delay_grows_with_the_random_value_and_max_delay_with_the_attempt(

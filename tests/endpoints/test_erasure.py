@@ -74,6 +74,7 @@ def test_attempt_that_runs_during_the_erasure_is_the_last(saas, response, status
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.full_except("postgres")
 def test_resend_that_races_with_the_erasure_is_refused_or_cancelled(saas):
     saas.acme.create(saas.hooks.url("/acme"))

@@ -85,6 +85,7 @@ def test_local_faults_and_jobs_do_not_count(saas):
     assert (saas.received(), saas.acme.get(endpoint).status, notices) == ([], "active", [])
 
 
+@pytest.mark.critical
 def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     notices = []
 

@@ -11,6 +11,7 @@ on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_calls_with_one_key_create_one_endpoint(saas):
     saas.configure(max_endpoints=1)
     create = partial(saas.acme.create, saas.hooks.url("/"), idempotency_key="sign-up")

@@ -135,6 +135,7 @@ def test_urls_follow_the_address_policy(saas):
     assert (saas.acme.delivery(delivery_id).status, saas.hooks.seen) == ("failed", [])
 
 
+@pytest.mark.critical
 def test_concurrent_creates_stop_at_the_quota(saas):
     saas.configure(max_endpoints=3)
     create = partial(saas.acme.create, saas.hooks.url("/acme"))
@@ -145,6 +146,7 @@ def test_concurrent_creates_stop_at_the_quota(saas):
     create()
 
 
+@pytest.mark.critical
 @pytest.mark.full_except("postgres")
 def test_concurrent_updates_and_rotations_lose_nothing(saas):
     endpoint = saas.acme.create(saas.hooks.url("/old"))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import sqlalchemy as sa
 from tests.endpoints.worker_thread import running
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive import Conflict, DestinationSettings, Event, InvalidInput, NotFound
 from redrive.recovery.resend import Resend

@@ -55,6 +55,7 @@ def test_each_of_ten_resends_sends_one_request(saas, state):
     assert len(saas.acme.attempts(delivery_id)) == (1 if state == "delivered" else 11)
 
 
+@pytest.mark.critical
 def test_simultaneous_resends_of_a_dead_letter_send_it_once(saas):
     endpoint, (delivery_id,) = dead(saas)
     results = concurrently(

@@ -15,10 +15,11 @@ import psycopg
 import pytest
 from standardwebhooks import Webhook
 from tests.endpoints.worker_thread import running
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.endpoints_rig import KEY
 from tests.support.raw_sql import execute
 from tests.support.services.needs import required
+from tests.support.waiting import until
 
 from redrive import AddressPolicy, DestinationSettings, InvalidInput, Redrive, SigningSecret
 from redrive.ledger import opening
@@ -63,6 +64,7 @@ def key_check(saas, **variables):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_no_secret_is_in_a_dump_log_audit_entry_error_or_repr(saas, caplog):
     caplog.set_level(logging.DEBUG)
     secret, new_secret, user, password = "plover sign", "walrus sign", "heron", 'otter&"/\u00e9'
@@ -192,6 +194,7 @@ def test_running_worker_sends_once_the_key_file_appears(saas, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.full_except("postgres")
 def test_rekey_under_a_running_worker_loses_no_concurrent_change(saas, monkeypatch):
     monkeypatch.setattr("redrive.webhooks.stored_secrets._BATCH_SIZE", 5)
@@ -221,6 +224,7 @@ def test_rekey_under_a_running_worker_loses_no_concurrent_change(saas, monkeypat
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("saas", ["postgres"], indirect=True)
 @pytest.mark.parametrize("operation", ["rekey", "update", "rotate", "remove"])
 def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadlock(saas, operation):
@@ -315,6 +319,7 @@ def test_secrets_are_deleted_when_they_are_replaced_or_their_endpoint_is_removed
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 def test_backup_and_ledger_copy_keep_the_secrets_encrypted_and_usable(saas, tmp_path, database):
     endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "badger"})

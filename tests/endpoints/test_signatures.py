@@ -16,7 +16,8 @@ import standardwebhooks
 import stripe
 import svix.webhooks
 from tests.endpoints.worker_thread import running
-from tests.support.cli_rig import SECRET, until
+from tests.support.cli_rig import SECRET
+from tests.support.waiting import until
 
 from redrive import ConfigError, DestinationSettings, InvalidInput, Policy, SignatureFormat, SigningSecret, Timeouts
 from redrive.rehearsal.deduplication import send_twice

@@ -7,16 +7,17 @@ from contextlib import closing
 import pytest
 from standardwebhooks import Webhook
 from tests.compatibility import record
-from tests.support.cli_rig import LOCAL, receiver, until
+from tests.support.cli_rig import LOCAL, receiver
 from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import KEY, Saas
 from tests.support.raw_sql import execute
+from tests.support.waiting import until
 
 from redrive import Conflict, DestinationSettings, Redrive
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 
-pytestmark = pytest.mark.promise("deploy-earlier-ledger")
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical, pytest.mark.promise("deploy-earlier-ledger")]
 APPLICATION_SCHEMA = """
 CREATE TABLE operator_token_copy (note TEXT);
 INSERT INTO operator_token_copy VALUES ('mine');

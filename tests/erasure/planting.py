@@ -7,11 +7,12 @@ from urllib.parse import urlsplit
 import sqlalchemy as sa
 from celery import Celery
 from tests.support.cleanup_rig import DUE
-from tests.support.cli_rig import ok, until
+from tests.support.cli_rig import ok
 from tests.support.duties import run_duties
 from tests.support.endpoints_rig import add_internal
 from tests.support.import_rig import Sqs
 from tests.support.portal_rig import Visitor
+from tests.support.waiting import until
 
 from redrive import UNIQUE, Conflict, DestinationSettings, JobSpec, NoOp, Permanent, Policy
 from redrive.contrib.celery import capture

@@ -36,6 +36,7 @@ def test_every_table_has_a_rule(rig):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("erasure-resumes")
 def test_erasure_can_stop_after_any_transaction(rig):
     rig.populate("zenith", "acme")
@@ -56,6 +57,7 @@ def test_erasure_can_stop_after_any_transaction(rig):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_callers_share_erasures(rig):
     tenants = ["acme", "zenith"] * 2
     rig.populate("acme", "zenith")

@@ -5,8 +5,9 @@ import signal
 import pytest
 from tests.support.cleanup_rig import POLICY, run_worker
 from tests.support.cleanup_rig import shop as shop
-from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, run, spawn, wait_for_exit
 from tests.support.table_scan import find_text, read_tables
+from tests.support.waiting import until
 from tests.support.world import world as open_world
 
 from redrive import JobSpec, NotFound, Policy, Redrive, RedriveError

@@ -20,10 +20,10 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
-from tests.support.cli_rig import until
 from tests.support.pages import ROOT
 from tests.support.services.needs import required
 from tests.support.services.process import accepts
+from tests.support.waiting import until
 
 TIMEOUT_S = 600
 BUILD_SETTINGS = {"PYTHONPATH": "", "NPM_CONFIG_AUDIT": "false", "NPM_CONFIG_PREFER_OFFLINE": "true"}

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from tests.support.services.needs import required
 
+pytestmark = pytest.mark.real_migrations
+
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 COMMANDS = {
     "fastapi": ["-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", "/dev/null", "--rootdir=.", "."],

@@ -14,13 +14,15 @@ import httpx2
 import pytest
 import yaml
 from tests.examples.containers import LocalContainer, ignored, instructions, interpolate
-from tests.support.cli_rig import until
 from tests.support.pages import ROOT
 from tests.support.services.needs import required
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive.worker.settings import MAX_DRAIN_S
+
+pytestmark = pytest.mark.real_migrations
 
 SERVICES = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
 SECTION = (ROOT / "docs/operate/deploy.md").read_text().partition("## Containers")[2]

@@ -13,12 +13,15 @@ import httpx
 import pytest
 import yaml
 from tests.examples.containers import instructions
-from tests.support.cli_rig import environment, until
+from tests.support.cli_rig import environment
 from tests.support.engine_support import make_app, query
 from tests.support.services import python
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive import JobSpec, Redrive
+
+pytestmark = pytest.mark.real_migrations
 
 DEPLOY = Path(__file__).resolve().parents[2] / "examples" / "deploy"
 SHOP = """

@@ -14,6 +14,8 @@ from tests.support.console_rig import console_rig
 from redrive.api import Api
 from redrive.console.server import AsgiServer
 
+pytestmark = pytest.mark.real_migrations
+
 GENERATOR = "openapi-python-client==0.29.1"
 """Installed in its own environment, because its requirements conflict with the locked development versions."""
 PROGRAM = """

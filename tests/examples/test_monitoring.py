@@ -21,6 +21,8 @@ from redrive.domain.units import HOUR
 from redrive.insight.failures.records import FailureKind, FailureState
 from redrive.ledger.tables import stuck
 
+pytestmark = pytest.mark.real_migrations
+
 ROOT = Path(__file__).parents[2]
 MONITORING = ROOT / "examples" / "monitoring"
 DASHBOARDS = ("fleet.json", "destinations.json")

@@ -17,15 +17,18 @@ from typing import Any
 import httpx2
 import psycopg
 import pytest
-from tests.support.cli_rig import ok, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, spawn, wait_for_exit
 from tests.support.node_package import TSC, link_node_modules, run_program
 from tests.support.services.needs import required
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 from redrive import Conflict, Policy, Redrive
 from redrive.domain.delivery import Disposition
 from redrive.receiver import sign
+
+pytestmark = pytest.mark.real_migrations
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "node"

@@ -15,6 +15,8 @@ from tests.support.services.pgbouncer import PgBouncer
 
 from redrive import Redrive, __version__
 
+pytestmark = pytest.mark.real_migrations
+
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:

@@ -7,12 +7,15 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import LOCAL, SECRET, ok, receiver, spawn, until
+from tests.support.cli_rig import LOCAL, SECRET, ok, receiver, spawn
 from tests.support.prometheus import ALERTS, query
 from tests.support.services.needs import required
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive import Redrive
+
+pytestmark = pytest.mark.real_migrations
 
 
 def start_monitoring(stack: ExitStack, directory: Path) -> str:

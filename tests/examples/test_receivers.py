@@ -7,7 +7,6 @@ import re
 import sqlite3
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -25,6 +24,9 @@ from tests.support.engine_support import (
     settings,
 )
 from tests.support.services.process import free_port
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.real_migrations
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "receiver"
 PAGE = EXAMPLES.parents[1] / "docs" / "webhooks/protocol.md"
@@ -33,7 +35,6 @@ COMMANDS = {
     "flask": ["-m", "flask", "--app", str(EXAMPLES / "with_flask.py"), "run", "--port"],
     "django": [str(EXAMPLES / "with_django.py")],
 }
-START_S = 60.0
 
 
 @contextmanager
@@ -51,11 +52,8 @@ def running_example(name: str, folder: Path) -> Iterator[int]:
             stderr=subprocess.STDOUT,
         )
     try:
-        deadline = time.monotonic() + START_S
-        while post(port, {}, b"{}")[0] is None:
-            assert process.poll() is None, log.read_text()
-            assert time.monotonic() < deadline, log.read_text()
-            time.sleep(0.05)
+        until(lambda: process.poll() is not None or post(port, {}, b"{}")[0] is not None)
+        assert process.poll() is None, log.read_text()
         yield port
     finally:
         process.terminate()
@@ -79,6 +77,7 @@ def documented_client_script() -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("receiver-acts-once", "receiver-examples", "receiver-page")
 @pytest.mark.parametrize("name", sorted(COMMANDS))
 def test_payment_is_booked_once_when_the_response_is_lost(

@@ -9,10 +9,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.cli_rig import call, spawn, until, wait_for_exit
+from tests.support.cli_rig import call, spawn, wait_for_exit
 from tests.support.mechanism_rig import new_queue, on_queue
+from tests.support.waiting import until
 
 from redrive.queues.broker import TicketBroker
+
+pytestmark = pytest.mark.real_migrations
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "scale-from-zero"
 

@@ -17,6 +17,8 @@ from redrive.api import Api
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
+pytestmark = pytest.mark.real_migrations
+
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "typescript"
 INSTALL_S, RUN_S = 300, 180

@@ -61,6 +61,7 @@ def test_certain_hang_is_an_incident_without_work_behind_it(world):
     assert LOCATION in world.app.insight.explain(blocker.delivery).next_step
 
 
+@pytest.mark.critical
 @pytest.mark.slow_except("sqlite")
 @pytest.mark.full_except("sqlite", "postgres")  # overrides the file's mark
 def test_jobs_that_wait_for_a_hung_jobs_lock_are_counted(world):

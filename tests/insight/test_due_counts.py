@@ -109,6 +109,7 @@ def count_one_by_one(queue: QueueHarness, blocked: set[Gate], limits: dict[str, 
     return Expected(free.total(), kept_back, can_start, queue.desk.now - min(due_times) if due_times else None)
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize("seed", range(30))
 @pytest.mark.full_except(*(f"{ledger}-{seed}" for ledger in LEDGERS for seed in range(5)))
 def test_counts_match_a_count_of_each_delivery(queue: QueueHarness, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:

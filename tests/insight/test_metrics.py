@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +24,7 @@ from tests.support.reads_support import (
     opened,
     unused_ledger_location,
 )
+from tests.support.waiting import until
 
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Rate
@@ -86,6 +86,23 @@ def send_report(harness: LedgerHarness, counts: AttemptCounters, worker: int | N
 
 
 # --- counters
+
+
+def enqueue_until_published(harness, is_published) -> int:
+    """Enqueue the key ``a`` until a counter is published, and return the number of calls.
+
+    PostgreSQL publishes a session's statistics at the end of a later transaction, about once a second.
+    """
+    calls = []
+
+    def check_or_enqueue() -> bool:
+        if harness.dialect != "postgresql" or is_published():
+            return True
+        calls.append(harness.enqueue("a"))
+        return False
+
+    until(check_or_enqueue, every_s=0.2)
+    return len(calls)
 
 
 @pytest.mark.promise("metrics-outcomes")
@@ -203,13 +220,7 @@ def test_enqueues_are_counted_as_created_duplicate_conflict_or_rejected(fresh_ha
         harness.enqueue(key)
     assert harness.enqueue("b", b"[1]").decided == "conflict"
     harness.ledger.submit(EnqueueRequest("library", "tests", [harness.item("c")]), {PayloadTooLarge.code: 2})
-    duplicates, deadline = 2, time.monotonic() + 15
-    while harness.dialect == "postgresql" and scrape(harness)(DECISIONS, decision="created") < 3:
-        # The server publishes what a session did at the end of a later transaction, about once a second.
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
-        harness.enqueue("a")
-        duplicates += 1
+    duplicates = 2 + enqueue_until_published(harness, lambda: scrape(harness)(DECISIONS, decision="created") >= 3)
     expected = {("created",): 3, ("duplicate",): duplicates, ("conflict",): 1, ("rejected",): 2}
     assert scrape(harness).all(DECISIONS, "decision") == expected
     assert harness.ledger.read_sync(lambda tx: status(tx, harness.now)).rejections == {PayloadTooLarge.code: 2}
@@ -278,11 +289,7 @@ def test_dead_letter_counter_survives_discard_and_purge(fresh_harness: LedgerHar
         harness.change("UPDATE @dead_letter SET state = 'discarded'")
         harness.pass_time(2 * DAY)
         assert purge(harness.ledger, RetentionRules(dead=DAY)).dead == 1
-    deadline = time.monotonic() + 15
-    while harness.dialect == "postgresql" and scrape(harness)("redrive_dead_letters_total") < 3:
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
-        harness.enqueue("a")
+    enqueue_until_published(harness, lambda: scrape(harness)("redrive_dead_letters_total") >= 3)
     assert scrape(harness)("redrive_dead_letters_total") == 3
 
 

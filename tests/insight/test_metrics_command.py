@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok, run, spawn, wait_for_exit
 from tests.support.exposition import read
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Redrive, Retry
 
@@ -53,11 +54,11 @@ def test_metrics_are_served_until_sigterm(used_ledger_dir: Path) -> None:
     assert server.stderr is not None
     address = re.search(r"http://\S+?/metrics", server.stderr.readline())
     assert address
-    with urllib.request.urlopen(address[0], timeout=20) as response:
+    with urllib.request.urlopen(address[0], timeout=DEADLINE_S) as response:
         assert response.headers["content-type"].startswith("text/plain; version=0.0.4")
         assert read(response.read().decode())("redrive_attempts_total") == 3
     with pytest.raises(urllib.error.HTTPError, match="404") as missing:
-        urllib.request.urlopen(address[0].removesuffix("metrics"), timeout=20)
+        urllib.request.urlopen(address[0].removesuffix("metrics"), timeout=DEADLINE_S)
     missing.value.close()
     server.send_signal(signal.SIGTERM)
     assert wait_for_exit(server).code == 0

@@ -11,10 +11,10 @@ from pathlib import Path
 import psycopg
 import pytest
 from starlette.testclient import TestClient
-from tests.support.cli_rig import until
 from tests.support.exposition import read
 from tests.support.reads_support import LEDGERS, OK, LedgerHarness, ledger_location, opened
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.console import Console

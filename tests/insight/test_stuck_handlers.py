@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 from tests.support.duties import hurry_duties
-from tests.support.engine_support import FAST, running_worker, until
+from tests.support.engine_support import FAST, running_worker
+from tests.support.waiting import NEVER_S, until_async
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -26,13 +28,14 @@ def test_timed_out_handler_is_not_retried_while_it_is_still_running(
 ) -> None:
     url = f"sqlite:///{tmp_path}/ledger.db" if dialect == "sqlite" else request.getfixturevalue("database")
     hurry_duties(monkeypatch)
+    LeaseClock(monkeypatch)  # for the workers' own view of their leases
     settings, clock = WorkerSettings(slots=2, lease_s=1, poll_s=0.1), Clock()
     release = threading.Event()
     attempts: list[int] = []
 
     def blocks(context: Context, payload: Any) -> None:
         attempts.append(context.attempt)
-        release.wait(60)
+        release.wait(NEVER_S)
 
     async def suppresses(context: Context, payload: Any) -> None:
         attempts.append(context.attempt)
@@ -61,15 +64,17 @@ def test_timed_out_handler_is_not_retried_while_it_is_still_running(
         async def main() -> None:
             async with running_worker(first), running_worker(second):
                 try:
-                    await until(lambda: first.operations.status().stuck_handlers == {"blocks": 1, "suppresses": 1})
+                    await until_async(
+                        lambda: first.operations.status().stuck_handlers == {"blocks": 1, "suppresses": 1}
+                    )
                     for _ in range(2):  # beyond the end of the first leases
                         clock.advance(0.6 * settings.lease_s)
-                        await until(are_leases_renewed)
+                        await until_async(are_leases_renewed)
                     marker = second.enqueue("marker", key=1).delivery_id
-                    await until(lambda: second.operations.show(marker).disposition == "delivered")
+                    await until_async(lambda: second.operations.show(marker).disposition == "delivered")
                     assert attempts == [1, 1]
                 finally:
                     release.set()
-                await until(lambda: has_retried() and not first.operations.status().stuck_handlers)
+                await until_async(lambda: has_retried() and not first.operations.status().stuck_handlers)
 
         asyncio.run(main())

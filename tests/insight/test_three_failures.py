@@ -34,6 +34,7 @@ from tests.support.recovery_rig import settled
 from tests.support.services.needs import required
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive import UNIQUE, AddressPolicy, DestinationSettings, Event, JobSpec, Redrive, SigningSecret
 from redrive.console import Console
@@ -50,6 +51,8 @@ HANDLERS: Final = 50
 RATE: Final = 100
 """Arrivals per second. Half are jobs, and half are webhooks."""
 LIMIT_S: Final = 60
+POLL_S = 0.5
+"""Slow enough to leave the CPU to the traffic."""
 BROKEN_HANDLER, OFFLINE_TENANT, STUCK_TENANT = "job_17", "tenant-4242", "tenant-7007"
 SUBJECTS: Final = {"handler": BROKEN_HANDLER, "destination": OFFLINE_TENANT, "tenant": STUCK_TENANT}
 """The name by which a report identifies the failure of each kind."""
@@ -194,14 +197,6 @@ def start_processes(stack: ExitStack, folder: Path) -> str:
     return prometheus
 
 
-def poll(condition: Callable[[], bool]) -> None:
-    """Wait until a condition holds. It is checked twice a second, to leave the CPU to the traffic."""
-    deadline = time.monotonic() + LIMIT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"the condition did not hold within {LIMIT_S} s"
-        time.sleep(0.5)
-
-
 def named_in(text: str) -> set[str]:
     """Return the kinds of the failures that a text names."""
     return {kind for kind, name in SUBJECTS.items() if re.search(rf"\b{name}\b", text)}
@@ -265,9 +260,9 @@ def run_incident(app: Redrive, folder: Path, prometheus: str) -> Incident:
     def effects() -> Counter[int]:
         return Counter(map(int, (folder / "effects").read_text().split()))
 
-    poll(lambda: query(prometheus, "redrive_workers") == [1])
+    until(lambda: query(prometheus, "redrive_workers") == [1], LIMIT_S, every_s=POLL_S)
     with traffic(app, incident.accepted):
-        poll(lambda: len(effects()) > 5 * RATE)
+        until(lambda: len(effects()) > 5 * RATE, LIMIT_S, every_s=POLL_S)
         assert [name for name, observe in watchers.items() if observe()] == []
         assert call("status", "--fail", cwd=folder).code == 0
 
@@ -294,14 +289,14 @@ def run_incident(app: Redrive, folder: Path, prometheus: str) -> Incident:
         for group in active:
             fixes[group.kind]()
             incident.recoveries[group.kind.value] = recover(browser, group)
-        poll(lambda: delayed <= effects().keys())
+        until(lambda: delayed <= effects().keys(), LIMIT_S, every_s=POLL_S)
         print(f"{len(delayed)} delayed deliveries had run {time.monotonic() - fixed_at:.1f} s after the first fix")
         print(f"recoveries: {incident.recoveries}")
 
     def is_drained() -> bool:
         return app.operations.status().dispositions["delivered"].count >= len(incident.accepted)
 
-    poll(is_drained)
+    until(is_drained, LIMIT_S, every_s=POLL_S)
     incident.effects = effects()
     incident.remaining_groups = app.failures.list().total
     incident.final_status = call("status", "--fail", cwd=folder).code

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import psycopg
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Policy, Redrive
 from redrive.domain import identity
@@ -46,7 +47,7 @@ class Ledger:
 
     def work(self) -> None:
         async def main() -> None:
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(DEADLINE_S):
                 await self.app.work(until_idle=True)
 
         asyncio.run(main())

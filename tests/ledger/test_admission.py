@@ -441,6 +441,7 @@ def test_sql_calls_from_release_0_2_0_still_enqueue_and_store_the_tenant_hash(ha
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @only_postgres
 def test_concurrent_producers_overshoot_by_at_most_their_in_flight_calls(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 20)

@@ -27,6 +27,7 @@ from tests.support.postgres_callers import (
     query,
 )
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import DEADLINE_S
 from tests.support.wording import mentions
 
 from redrive import Conflict, Context, Policy, Redrive
@@ -101,7 +102,7 @@ def test_tenant_at_its_queue_depth_limit_is_rejected_with_retry_after_until_it_d
     assert rejections(app) == {"too_much_waiting": 2}
 
     async def drained() -> None:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(DEADLINE_S):
             await app.work(until_idle=True)
         assert (await app.enqueue_async("job", 2, key=2, tenant="acme")).created
         await app.enqueue_async("job", 3, key=3, tenant="acme")

@@ -220,6 +220,7 @@ def test_slowed_jobs_are_attempted_before_they_expire(traffic):
     assert set(jobs) <= {request.job for request in traffic.requests}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("accepted-work-runs")
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 30))])
 def test_random_fault_spares_healthy_work_and_every_job_finishes(traffic, seed):

@@ -151,6 +151,7 @@ def test_scheduled_runs_have_their_tasks_pool_and_their_middlewares_options(shop
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_new_lock_replaces_a_pending_job_that_has_the_same_payload(shop: Shop) -> None:
     app = shop.app
     app.enqueue_many([spec(1, if_pending="keep", lock=None, sequence=None, on_dead="continue")])
@@ -167,6 +168,7 @@ def test_new_lock_replaces_a_pending_job_that_has_the_same_payload(shop: Shop) -
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("pool-without-worker")
 def test_lock_passes_over_jobs_of_the_same_handler_in_pools_without_a_worker(shop: Shop) -> None:
     for pool in ("first", "first", "second", "default", "default"):

@@ -24,7 +24,7 @@ from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.webhooks.settings import DestinationSettings
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("ledger-copy")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("ledger-copy")]
 AWKWARD_TEXT = "tab\t, newline\n, NUL\0, \\N and ü"
 
 

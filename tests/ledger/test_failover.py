@@ -9,10 +9,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import command, environment, until
+from tests.support.cli_rig import command, environment
 from tests.support.failover_rig import rewindable
+from tests.support.waiting import until
 
 from redrive import Policy, Redrive
+
+pytestmark = pytest.mark.critical
 
 JOBS = 40
 APP = """

@@ -13,14 +13,12 @@ from typing import Any
 import psycopg
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     assert_verified,
     attempt_outcomes,
     idle_worker,
     inject_faulty_ledger,
     running_worker,
     show_delivery,
-    until,
 )
 from tests.support.fleet_support import (
     HOUR_BACKOFF,
@@ -33,6 +31,8 @@ from tests.support.fleet_support import (
     register_handler,
     register_worker,
 )
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Redrive, __version__
 from redrive.app import JobSpec
@@ -279,7 +279,7 @@ def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> N
 
         async def main() -> None:
             async with running_worker(old), running_worker(new):
-                await until(lambda: len(payloads["old"]) == 20 and len(payloads["new"]) == 40)
+                await until_async(lambda: len(payloads["old"]) == 20 and len(payloads["new"]) == 40)
 
         asyncio.run(main())
         assert {label for label, _ in payloads["old"]} == {"job 1"}
@@ -290,10 +290,15 @@ def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(url: str) -> None:
+def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It drains, what runs is recorded, nothing more is claimed, and the error says what to do."""
-    with make_fleet_app(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=600, poll_s=0.1, drain_s=60)) as app:
+    settings = WorkerSettings(slots=1, lease_s=0.6, reap_s=600, poll_s=0.1, drain_s=NEVER_S)
+    with make_fleet_app(url, worker=settings, clock=LeaseClock(monkeypatch)) as app:
         started, release = asyncio.Event(), asyncio.Event()
 
         @app.handler("job", policy=POLICY)
@@ -310,11 +315,11 @@ def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(url: st
                 await started.wait()
             insert_unknown_migration(url, 900, breaking=False)
             seen_at = app.operations.workers()[0].seen_at
-            await until(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
+            await until_async(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
             assert not task.done(), "a step that breaks nothing does not matter"
             insert_unknown_migration(url, 901, breaking=True)
             seen_at = app.operations.workers()[0].seen_at
-            await until(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
+            await until_async(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
             release.set()  # it has the whole drain for this
             async with asyncio.timeout(DEADLINE_S):
                 await task
@@ -384,7 +389,7 @@ def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(
             async with idle_worker(app):
                 producer.enqueue("job", key=1, policy=POLICY, allow_unknown=True)
                 poll_clock.now += 0.25
-                await until(lambda: payloads)
+                await until_async(lambda: payloads)
 
         asyncio.run(main())
 
@@ -424,7 +429,7 @@ def test_short_lived_workers_still_recover_expired_leases(url: str) -> None:
         async def run_briefly() -> None:
             checks_before = ledger.calls.count("overdue")
             async with running_worker(app):
-                await until(lambda: ledger.calls.count("overdue") > checks_before + 3)
+                await until_async(lambda: ledger.calls.count("overdue") > checks_before + 3)
 
         asyncio.run(run_briefly())
         assert attempt_outcomes(app, delivery_id) == [], "the ledger may have come back only then"

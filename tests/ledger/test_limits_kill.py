@@ -15,8 +15,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import environment, ok, spawn, until, wait_for_exit
+from tests.support.cli_rig import environment, ok, spawn, wait_for_exit
 from tests.support.fleet_support import execute
+from tests.support.waiting import until
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
@@ -140,7 +141,7 @@ def test_concurrency_limit_holds_while_workers_are_killed_and_stopped(ledger: st
                     kill_process(workers[index])
                     workers[index] = spawn("worker", "--app", "shop:app", "-q", cwd=tmp_path)
                 top_up()
-            until(lambda: count("disposition <= 1") == 0, 60)
+            until(lambda: count("disposition <= 1") == 0)
         assert count("disposition = 2") == enqueued_count, "no place was lost with its worker, and no work"
         ((claims, peak_concurrency),) = execute(ledger, "SELECT count(*), max(open) FROM {s}seen")
         assert claims >= enqueued_count

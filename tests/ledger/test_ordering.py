@@ -78,6 +78,7 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("lock-exclusive")
 def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: Rig) -> None:
     rig.enqueue("a", lock=7)
@@ -93,6 +94,7 @@ def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_delayed_held_or_paused_job_does_not_keep_a_lock(rig: Rig) -> None:
     pausing = rig.app.operations.pausing
     rig.enqueue("delayed", lock=1, delay="10m")

@@ -26,7 +26,7 @@ from redrive.ledger.queries import builder
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("search-keyset")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("search-keyset")]
 NAME = "<o> '1' & %"
 JOBS = {
     "a": {"sequence": NAME, "on_dead": "block"},

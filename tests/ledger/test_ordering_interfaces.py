@@ -42,6 +42,7 @@ def recording(app: Redrive) -> list[object]:
     return payloads
 
 
+@pytest.mark.critical
 def test_sandbox_drains_sequences_with_retries_and_passes_over_a_paused_lock_holder() -> None:
     app, runs = Redrive(), []
 
@@ -61,6 +62,7 @@ def test_sandbox_drains_sequences_with_retries_and_passes_over_a_paused_lock_hol
         assert_verified(app)
 
 
+@pytest.mark.critical
 def test_a_tenants_job_must_name_the_tenant_of_a_lock() -> None:
     app, enqueued = Redrive(), []
     child = app.task(name="child")(lambda: None)
@@ -108,6 +110,7 @@ def test_messages_of_a_sequence_are_published_in_order() -> None:
         assert starts[0] <= starts[1]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sequence-open-transaction")
 def test_open_transaction_blocks_neither_workers_nor_producers_of_its_keys(url: str) -> None:
     with application(url) as app, psycopg.connect(url) as conn:

@@ -19,7 +19,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.compatibility.record import commits, extract
-from tests.support.cli_rig import environment, until
+from tests.support.cli_rig import environment
+from tests.support.waiting import until
 
 from redrive import UNIQUE, JobSpec, Policy, Redrive
 

@@ -208,6 +208,7 @@ def test_purge_keeps_a_pending_job_deduplication_key_until_the_newest_job_with_t
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerHarness) -> None:
     def produce(number: int) -> None:
         app.enqueue_many(JobSpec("job", number % 2, 1 + (number + key) % 3, debounce=1) for key in range(3))

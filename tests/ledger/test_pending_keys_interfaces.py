@@ -13,10 +13,11 @@ import psycopg
 import pytest
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from tests.support.console_rig import console_rig
-from tests.support.engine_support import assert_verified, drain, running_worker, until
+from tests.support.engine_support import assert_verified, drain, running_worker
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, count, drive, ledger
 from tests.support.services.postgres import PostgresServer
 from tests.support.sqlite_callers import ASYNC, SYNC, connection, prepared_app
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Conflict, JobSpec, Redrive
 from redrive.api import Api
@@ -87,7 +88,7 @@ def test_update_to_a_pending_job_commits_or_rolls_back_with_the_sqlite_transacti
 def test_pending_job_does_not_start_until_a_transaction_that_enqueued_its_duplicate_commits(url: str) -> None:
     async def run_until_delivered(delivery_id: str) -> None:
         async with running_worker(app):
-            await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
+            await until_async(lambda: app.operations.show(delivery_id).disposition == "delivered")
 
     with application(url) as app, psycopg.connect(url) as conn:
         app.enqueue("job", 1, key=1, if_pending="keep")
@@ -127,7 +128,7 @@ def test_debounced_job_still_runs_while_transactions_keep_enqueuing_its_key(url:
                 conn.commit()
 
     async def work() -> None:
-        async with asyncio.timeout(15):
+        async with asyncio.timeout(DEADLINE_S):
             await app.work(stop=job_ran)
 
     job_ran, finished = asyncio.Event(), False

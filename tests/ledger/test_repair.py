@@ -101,6 +101,7 @@ def test_keys_advance_after_losing_their_wakeups(app, ran, option, monkeypatch):
     assert all(ran.index(number) < ran.index(number + 5) for number in range(5))
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize("holder", ["delayed", "paused"])
 def test_lock_passes_from_a_job_that_cannot_start(app, ran, holder):
     app.enqueue("job", "holder", lock=1, delay="1h" if holder == "delayed" else None)
@@ -133,6 +134,7 @@ def test_batches_settle_after_losing_their_watches(app, ran, monkeypatch):
     assert ran == ["member"] * 5 + ["callback"] * 5
 
 
+@pytest.mark.critical
 @on_postgres
 def test_jobs_that_complete_without_triggers_stop_no_sequence_lock_or_batch(app, ran, clock):
     @app.handler("load")

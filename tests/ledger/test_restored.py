@@ -13,9 +13,10 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.engine_support import Receiver, loopback_policy, make_app, running_worker, settings, until
+from tests.support.engine_support import Receiver, loopback_policy, make_app, running_worker, settings
 from tests.support.failover_rig import Rewindable, rewindable
 from tests.support.harness import DELIVERED, PERMANENT, RETRYABLE
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Policy, Redrive
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
@@ -222,7 +223,7 @@ def test_busy_worker_reregisters_and_reapplies_its_limits_after_a_database_resto
                 ((name,),) = rows(app, "SELECT name FROM @worker")
                 await asyncio.to_thread(database.rewind)
                 try:
-                    await until(lambda: (name,) in rows(app, "SELECT name FROM @worker"))
+                    await until_async(lambda: (name,) in rows(app, "SELECT name FROM @worker"))
                 finally:
                     finish.set()
 
@@ -232,6 +233,7 @@ def test_busy_worker_reregisters_and_reapplies_its_limits_after_a_database_resto
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("failover-runs-new-work")
 def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: Rewindable) -> None:
     with Redrive(ledger.url) as app:
@@ -255,6 +257,7 @@ def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: R
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("failover-runs-new-work")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres_restore"])
 @pytest.mark.full_except("sqlite")
@@ -271,7 +274,7 @@ def test_worker_drops_its_cached_destination_after_a_database_restore(
         async def deliver_to(path: str) -> None:
             app.destinations.add("orders", settings(receiver.url(path), secrets=()))
             (delivery,) = app.publish("order.paid", {}, event_id=path).deliveries
-            await until(lambda: app.operations.show(delivery).disposition == "delivered")
+            await until_async(lambda: app.operations.show(delivery).disposition == "delivered")
 
         async def main() -> None:
             database.mark()
@@ -292,9 +295,9 @@ def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -
 
         async def main() -> None:
             work = asyncio.create_task(app.work())
-            await until(app.operations.workers)
+            await until_async(app.operations.workers)
             (tmp_path / "backup.db").replace(tmp_path / "ledger.db")
-            await asyncio.wait_for(work, 20)
+            await asyncio.wait_for(work, DEADLINE_S)
 
         with pytest.raises(LedgerVersion):
             asyncio.run(main())

@@ -12,7 +12,6 @@ import signal
 import sqlite3
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -20,7 +19,7 @@ from typing import Any
 
 import pytest
 from tests.support.duties import hurry_duties
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
 from tests.support.harness import NO_OP
 from tests.support.reads_support import (
     BUSY,
@@ -35,6 +34,7 @@ from tests.support.reads_support import (
     opened,
 )
 from tests.support.services import python
+from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 
 from redrive import Redrive
 from redrive.domain.delivery import AcceptResult
@@ -389,6 +389,7 @@ def test_event_id_is_remembered_as_long_as_the_idempotency_keys_of_its_deliverie
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_purge_runs_in_chunks_up_to_its_limit_and_audits_each_run(ledger_harness: LedgerHarness) -> None:
     for n in range(11):
@@ -428,6 +429,7 @@ def dump_tables(ledger_harness: LedgerHarness) -> dict[str, list[Any]]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-by-disposition", "retention-spares-dead-letters")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-1")
@@ -517,6 +519,7 @@ def test_purge_scans_only_id_ranges_that_contain_expired_rows(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.parametrize("where", ["between", "within"])
 @pytest.mark.full_except("sqlite-between", "postgres-between")
@@ -566,6 +569,7 @@ page.purge(ledger, rules, chunk=4, between=lambda took: True if {where == "withi
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarness) -> None:
     for n in range(40):
@@ -574,7 +578,7 @@ def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarne
     ledger_harness.pass_time(2 * DAY)
     other_ledger = open_ledger(ledger_harness.url, "test", ledger_harness.clock)
     results: list[PurgeCounts | BaseException] = []
-    start = threading.Barrier(2, timeout=30)
+    start = threading.Barrier(2, timeout=DEADLINE_S)
 
     def run(ledger: Any) -> None:
         try:
@@ -604,6 +608,7 @@ def test_concurrent_purges_delete_each_delivery_once(ledger_harness: LedgerHarne
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_purge_concurrent_with_workers_and_producers_loses_no_work(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
@@ -664,6 +669,7 @@ def test_purge_concurrent_with_workers_and_producers_loses_no_work(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_locked_row_is_skipped_and_purged_by_the_next_run(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     request.param = "postgres"
@@ -690,6 +696,7 @@ def test_locked_row_is_skipped_and_purged_by_the_next_run(request: pytest.Fixtur
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-events")
 def test_second_of_two_concurrent_purges_deletes_the_event_payload(
     request: pytest.FixtureRequest, tmp_path: Path
@@ -719,13 +726,10 @@ def test_second_of_two_concurrent_purges_deletes_the_event_payload(
                     "SELECT count(*) FROM pg_stat_activity"
                     " WHERE wait_event_type = 'Lock' AND datname = current_database()"
                 )
-                deadline = time.monotonic() + 20
-                while ledger_harness.ask(blocked_count_query) == [(0,)]:
-                    assert time.monotonic() < deadline, "it does not wait for the first to be done"
-                    time.sleep(0.01)
+                until(lambda: ledger_harness.ask(blocked_count_query) != [(0,)])
             finally:
                 conn.commit()
-                second.join(30)
+                second.join(DEADLINE_S)
         assert results == [PurgeCounts(delivered=1, events=1)]
         assert tombstones(ledger_harness) == [first_seq, second_seq]
         assert_verifies(ledger_harness)
@@ -812,6 +816,7 @@ def test_verify_detects_changes_that_retention_would_not_make(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("deploy-earlier-ledger")
 def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
     path, url = tmp_path / "ledger.db", f"sqlite:///{tmp_path / 'ledger.db'}"
@@ -873,6 +878,7 @@ def test_only_one_worker_runs_retention_per_hour(ledger_harness: LedgerHarness) 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_worker_runs_retention_automatically_and_stops_promptly(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
@@ -886,7 +892,9 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
 
     async def work() -> None:
         async with running_worker(app):
-            await until(lambda: len(tombstones(ledger_harness)) == 6 and ledger_harness.ask("SELECT 1 FROM @audit"))
+            await until_async(
+                lambda: len(tombstones(ledger_harness)) == 6 and ledger_harness.ask("SELECT 1 FROM @audit")
+            )
 
     try:
         asyncio.run(work())
@@ -967,6 +975,7 @@ def test_scheduled_purge_job_waits_for_a_worker_that_has_retention_rules_configu
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 def test_worker_shutdown_stops_a_purge_between_two_transactions(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
@@ -987,7 +996,7 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
             for _ in steps:
                 if tombstones(ledger_harness):
                     started.set()
-                    assert may_continue.wait(30)
+                    assert may_continue.wait(NEVER_S)
                 yield
 
     monkeypatch.setattr(purging, "CHUNK_SIZE", 1)
@@ -1000,11 +1009,11 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
         worker = asyncio.create_task(app.work(stop=stop))
         assert await asyncio.to_thread(started.wait, 30)
         stop.set()
-        await until(stop_events[-1].is_set)
+        await until_async(stop_events[-1].is_set)
         await asyncio.wait([worker], timeout=0.1)
         assert not worker.done(), "the ledger is not closed under a run"
         may_continue.set()
-        await asyncio.wait_for(worker, 20)
+        await asyncio.wait_for(worker, DEADLINE_S)
 
     try:
         asyncio.run(work())

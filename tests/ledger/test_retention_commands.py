@@ -56,6 +56,7 @@ def retention_finding() -> Any:
     return finding
 
 
+@pytest.mark.critical
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.full_except("sqlite")
 def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Path) -> None:

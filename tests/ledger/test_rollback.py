@@ -191,6 +191,7 @@ def test_refused_or_rolled_back_use_in_an_application_transaction_leaves_nothing
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_concurrent_first_uses_neither_wait_nor_fail(app: Redrive) -> None:
     app.enqueue("job", key="stores the policy")
@@ -213,6 +214,7 @@ def test_concurrent_first_uses_neither_wait_nor_fail(app: Redrive) -> None:
     assert recorded(app) == {"pools", "job_options"}
 
 
+@pytest.mark.real_migrations
 def test_migrations_and_manual_cover_every_feature() -> None:
     manual = (record.ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+)` \|.*\| ([\w.]+) \| (Refused|Allowed) \|$", manual, re.MULTILINE)

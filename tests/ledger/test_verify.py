@@ -34,6 +34,7 @@ from tests.support.reads_support import (
     opened,
 )
 from tests.support.redrive_support import create_dead_letters, start_replay, step_replay
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
@@ -67,6 +68,7 @@ only_postgres = pytest.mark.parametrize("harness", ["postgres"], indirect=True)
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("ledger-every-decision", "verify-folds", "contract-on-postgresql")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-0")
@@ -630,7 +632,7 @@ def test_setting_the_ledger_clock_back_does_not_leave_limits_or_replays_waiting_
 @only_sqlite
 def test_the_clock_is_not_repaired_under_a_running_worker(harness: LedgerHarness) -> None:
     exited_process = subprocess.Popen([sys.executable, "-c", ""])
-    exited_process.wait(30)
+    exited_process.wait(DEADLINE_S)
     harness.pass_time(HOUR)
     for name, pid in (("gone", exited_process.pid), ("running", os.getppid())):
         harness.register(name, pid=pid)

@@ -16,6 +16,7 @@ from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment, ok
 from tests.support.failover_rig import rewindable
 from tests.support.raw_sql import execute
+from tests.support.waiting import until
 
 from redrive import UNIQUE, JobSpec, Policy, Redrive
 from redrive.ledger.lifecycle.batch_watches import summarize_watches
@@ -115,10 +116,7 @@ def test_no_callback_is_missing_or_repeated_when_workers_are_killed(url, tmp_pat
                 time.sleep(random.Random(f"{seed} {name}").random() / 5)
 
     def wait_for_callbacks(count):
-        deadline = time.monotonic() + 120
-        while count_callback_enqueues(app) < count:
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        until(lambda: count_callback_enqueues(app) >= count, 120, every_s=0.05)
 
     choices = random.Random(1)
     members = {
@@ -187,6 +185,7 @@ def test_open_batch_continues_on_a_copied_ledger(tmp_path, database):
     assert callback_runs(tmp_path) == [["import", handler, 0, results] for handler in ("complete", "success")]
 
 
+@pytest.mark.real_migrations
 def test_batch_that_is_open_at_the_upgrade_is_signalled_by_the_previous_release(url, tmp_path):
     def run_previous_release(statements):
         script = f"""

@@ -11,8 +11,9 @@ import psycopg
 import pytest
 from tests.operations.batch_support import create, enqueued_callbacks, replay, spec
 from tests.support.console_rig import HOUR, OK, REFUSED, ConsoleRig, console_rig
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
 from tests.support.reads_support import LEDGERS, ledger_location
+from tests.support.waiting import until_async
 
 from redrive import Redrive
 from redrive.ledger.lifecycle.batch_watches import ARM_RUNNING_AFTER_US, arm, summarize_watches
@@ -176,6 +177,6 @@ def test_worker_enqueues_the_callback_without_waiting_for_a_periodic_check(tmp_p
 
         async def main():
             async with running_worker(app):
-                await until(lambda: batch.status().callbacks[0].delivery)
+                await until_async(lambda: batch.status().callbacks[0].delivery)
 
         asyncio.run(main())

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import APP, call, environment, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import APP, call, environment, ok, run, spawn, wait_for_exit
+from tests.support.waiting import DEADLINE_S, until, until_async
 from tests.support.wording import mentions
 
 from redrive import Redrive
@@ -292,9 +293,8 @@ def test_limits_passed_to_the_application_are_enforced(ledger: str) -> None:
         async def main() -> None:
             stop = asyncio.Event()
             working = asyncio.create_task(app.work(stop=stop))
-            async with asyncio.timeout(20):
-                while len(payloads) < 2:
-                    await asyncio.sleep(0.01)
+            async with asyncio.timeout(DEADLINE_S):
+                await until_async(lambda: len(payloads) >= 2)
                 stop.set()
                 await working
 

@@ -25,6 +25,7 @@ from tests.support.reads_support import (
     ledger_location,
     opened,
 )
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.domain import identity
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
@@ -43,7 +44,6 @@ ACME = Gate(GateKind.TENANT, "acme")
 DEST = Gate(GateKind.DESTINATION, "acme")
 HANDLER = Gate(GateKind.HANDLER, "job")
 FIVE_PER_SECOND = Rate.parse("5/s")
-DEADLINE_S = 20.0
 
 
 @pytest.fixture(params=LEDGERS)
@@ -342,14 +342,11 @@ class RaceRunner:
         return first.result(DEADLINE_S), second.result(DEADLINE_S)
 
     def _wait_for_blocked_lock(self) -> None:
-        deadline = time.monotonic() + DEADLINE_S
         blocked_count_query = (
             "SELECT count(*) FROM pg_locks l JOIN pg_stat_activity a USING (pid)"
             " WHERE NOT l.granted AND l.locktype = 'advisory' AND a.datname = current_database()"
         )
-        while self.desk.ask(blocked_count_query) == [(0,)]:
-            assert time.monotonic() < deadline, "nobody waits"
-            time.sleep(0.01)
+        until(lambda: self.desk.ask(blocked_count_query) != [(0,)])
 
 
 @pytest.fixture
@@ -553,6 +550,7 @@ def claim(ledger: Any, worker: int, claim_size: int) -> list[Any]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_claims_never_exceed_the_limit(job_queue: QueueHarness, limits: Limits) -> None:
     """Nobody ends anything within a round, so that each has exactly as many leases as there are places."""
     rng = random.Random(5)
@@ -701,6 +699,7 @@ def test_updating_a_limit_refills_its_token_bucket_only_if_the_rate_or_burst_cha
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("rate-within-its-burst")
 def test_global_rate_limit_holds_in_every_time_window_across_several_workers(
     job_queue: QueueHarness, limits: Limits

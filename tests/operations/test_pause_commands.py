@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import APP, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import APP, ok, run, spawn, wait_for_exit
 from tests.support.console_rig import HOUR, UNSURE, console_rig
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 from redrive import Policy

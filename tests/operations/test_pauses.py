@@ -6,13 +6,13 @@ import asyncio
 import json
 import random
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, LedgerHarness, ledger_location
+from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
 
 from redrive.domain.delivery import Disposition, HoldReason
@@ -142,6 +142,7 @@ def test_pause_applies_to_other_connections_at_once_and_uses_no_attempt(harness:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("pause-in-force-at-once")
 def test_nothing_starts_after_pause_returns_despite_concurrent_claims(harness: PauseHarness) -> None:
     for n in range(300):
@@ -160,14 +161,12 @@ def test_nothing_starts_after_pause_returns_despite_concurrent_claims(harness: P
     try:
         for thread in threads:
             thread.start()
-        assert started.wait(20)
+        assert started.wait(DEADLINE_S)
         harness.pause(TENANT)
         harness.enqueue("late")  # whatever is left of the others, there is something to start
         ((fence_total,),) = harness.ask(fence_query)
-        before, deadline = list(claims), time.monotonic() + 20
-        while any(current < previous + 3 for current, previous in zip(claims, before, strict=True)):
-            assert time.monotonic() < deadline
-            time.sleep(0.005)
+        before = list(claims)
+        until(lambda: all(current >= previous + 3 for current, previous in zip(claims, before, strict=True)))
         assert harness.ask(fence_query) == [(fence_total,)]
         assert 0 < fence_total <= 300
         harness.pass_time(SECOND)
@@ -364,6 +363,7 @@ def test_expiry_deadline_is_extended_only_up_to_the_end_of_the_pause(harness: Pa
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-1")
@@ -430,6 +430,7 @@ def test_delivery_does_not_expire_before_an_ended_pause_extends_its_deadline(har
     assert harness.given(seq) == [5 * HOUR], "once"
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
 @pytest.mark.slow_except("sqlite")
 @pytest.mark.full_except("sqlite", "postgres-all")

@@ -16,6 +16,7 @@ import sqlalchemy
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, SECOND, ConsoleRig, console_rig
 from tests.support.reads_support import LEDGERS, ledger_location
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import UNIQUE, Context, Policy, Redrive, RetentionRules, Retry, Snooze
 from redrive.api import Api
@@ -236,8 +237,7 @@ def test_progress_is_throttled_and_visible_while_the_job_runs(app: Redrive) -> N
         for completed in range(50):
             ctx.progress(completed)
             observed.add(app.operations.progress(ctx.delivery_id))
-        while str(app.operations.progress(ctx.delivery_id)) != "49":
-            await asyncio.sleep(0.05)
+        await until_async(lambda: str(app.operations.progress(ctx.delivery_id)) == "49")
         ctx.progress(50, 50, "\0\ud800" + "x" * 500)
         return [len(observed - {None}), time.monotonic() - started]
 
@@ -284,8 +284,7 @@ def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> No
 
         assert not await requested()
         app.operations.cancel(ctx.delivery_id, reason="not needed")
-        while not await requested():
-            await asyncio.sleep(0.05)
+        await until_async(requested)
         raise Retry
 
     delivery_id = enqueue(app)
@@ -331,7 +330,7 @@ def test_task_result_is_deserialized_to_its_annotated_return_type() -> None:
     unstored = app.task(name="unstored", store_result=False)(lambda: 1)
     with Sandbox(app):
         job = charge.enqueue(expected.amount)
-        assert assert_type(job.result(timeout=10), Receipt) == expected
+        assert assert_type(job.result(timeout=DEADLINE_S), Receipt) == expected
         assert asyncio.run(charge.job(job.delivery_id).result_async()) == expected
         assert untyped.enqueue().result() == {"rows": 1}
         for unavailable_job in (count.enqueue("many"), count.job(job.delivery_id), unstored.enqueue()):

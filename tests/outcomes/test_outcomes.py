@@ -16,7 +16,7 @@ from tests.support.services.needs import ROOT
 
 from redrive import Redrive
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69,)}
 """0.8.0 resolves an alert about dead jobs in seed 8. It stops other tenants for one job's Retry-After in 56 and for one
 tenant's shorter period in 136. Seed 41 has a declared service."""

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from tests.process import fork_child
-from tests.support.cli_rig import until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until
 from tests.support.wording import mentions
 
 from redrive import Redrive
@@ -200,11 +200,11 @@ def test_fork_during_a_long_read_in_another_thread_times_out_and_the_child_gets_
 
     def read(tx: Any) -> None:
         reading.set()
-        enough.wait(20)
+        enough.wait(NEVER_S)
 
     thread = threading.Thread(target=app.ledger.read_sync, args=(read,))
     thread.start()
-    assert reading.wait(20)
+    assert reading.wait(DEADLINE_S)
     error_text = in_child(lambda: app.enqueue("job", key="child"))()
     enough.set()
     thread.join()

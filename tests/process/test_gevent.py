@@ -41,6 +41,7 @@ def stored(url: str, column: str) -> set[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.full_except("sqlite-first", "postgres-preloaded")
 def test_greenlets_enqueue_publish_and_start_subprocesses_at_once(url: str, order: str) -> None:
@@ -50,6 +51,7 @@ def test_greenlets_enqueue_publish_and_start_subprocesses_at_once(url: str, orde
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.full_except("first")
 def test_locked_sqlite_ledger_blocks_only_the_greenlets_that_write(sqlite_url: str, order: str) -> None:

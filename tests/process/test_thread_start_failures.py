@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import threading
-import time
 
 import pytest
 from tests.support.services.threads import no_new_threads
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.console.background_queries import BackgroundQueries
 from redrive.process.threads import DaemonExecutor
@@ -20,7 +20,7 @@ def test_executor_drops_a_call_whose_thread_failed_to_start_and_runs_the_next() 
     executor = DaemonExecutor(1, "test")
     with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
         executor.submit(calls.append, "first")
-    executor.submit(calls.append, "second").result(10)
+    executor.submit(calls.append, "second").result(DEADLINE_S)
     executor.shutdown(wait=True)
     assert calls == ["second"]
 
@@ -33,8 +33,8 @@ def test_executor_queues_a_call_for_an_existing_thread_if_no_new_one_can_start()
     with no_new_threads():
         second = executor.submit(threading.get_ident)
         unblock.set()
-        assert first.result(10)
-        second.result(10)
+        assert first.result(DEADLINE_S)
+        second.result(DEADLINE_S)
     executor.shutdown(wait=True)
 
 
@@ -45,7 +45,7 @@ def test_executor_retries_a_failed_thread_start_on_the_next_submit() -> None:
     first = executor.submit(unblock.wait, 10)
     with no_new_threads():
         second = executor.submit(threading.get_ident)
-    assert executor.submit(threading.get_ident).result(10) == second.result(10)
+    assert executor.submit(threading.get_ident).result(DEADLINE_S) == second.result(DEADLINE_S)
     assert not first.done()
     unblock.set()
     executor.shutdown(wait=True)
@@ -56,8 +56,6 @@ def test_console_background_query_whose_thread_failed_to_start_runs_on_the_next_
     background = BackgroundQueries()
     with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
         background.begin(["look"], lambda: 1)
-    task, deadline = background.begin(["look"], lambda: 2), time.monotonic() + 10
-    while not task.done:
-        assert time.monotonic() < deadline, "it is taken for under way"
-        time.sleep(0.001)
+    task = background.begin(["look"], lambda: 2)
+    until(lambda: task.done)
     assert task.result() == 2

@@ -118,6 +118,7 @@ def history(location: Path | str, seed: int, monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.full_except("0")
 @pytest.mark.parametrize("seed", range(20))
 def test_random_calls_store_the_same_rows(

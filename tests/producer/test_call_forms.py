@@ -280,6 +280,7 @@ def test_missing_ledger_in_the_current_directory_does_not_fall_back_to_another(
 
 
 @pytest.mark.slow
+@pytest.mark.real_migrations
 @pytest.mark.promise("ledger-relative-path")
 def test_init_with_a_relative_path_creates_a_separate_ledger_in_each_directory(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

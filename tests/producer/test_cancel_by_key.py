@@ -10,6 +10,7 @@ import psycopg
 import pytest
 from tests.support.api_rig import ApiUser
 from tests.support.endpoints_rig import add_internal
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Policy
 from redrive.api import Api
@@ -82,12 +83,12 @@ def test_cancels_a_job_also_if_it_was_merged(saas, cancel):
 @pytest.mark.full_except("postgres-sql")
 def test_running_delivery_is_not_retried(saas, cancel):
     has_arrived, may_respond = threading.Event(), threading.Event()
-    saas.hooks.act = lambda headers, body: (has_arrived.set(), may_respond.wait(30), {})[-1]
+    saas.hooks.act = lambda headers, body: (has_arrived.set(), may_respond.wait(DEADLINE_S), {})[-1]
     saas.hooks.answers["/jobs"] = 500
     (delivery_id,) = saas.app.publish("jobs.remind", {}, event_id=1, tenant="acme").deliveries
     with ThreadPoolExecutor(1) as pool:
         worker = pool.submit(saas.work)
-        assert has_arrived.wait(30)
+        assert has_arrived.wait(DEADLINE_S)
         results = [cancel("acme", 1) for _ in range(2)]
         may_respond.set()
         worker.result()

@@ -20,8 +20,8 @@ from tests.support.engine_support import (
     query,
     running_worker,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import UNIQUE, Conflict, Context, InvalidInput, Redrive
 from redrive.app import JobSpec
@@ -272,16 +272,16 @@ def test_a_delayed_job_does_not_run_early_and_its_age_starts_when_it_is_due(tmp_
             async with running_worker(app):
                 clock.advance(9.999)
                 app.enqueue("job", key=3)  # wakes the worker
-                await until(lambda: query(app, "SELECT 1 FROM attempt"))
+                await until_async(lambda: query(app, "SELECT 1 FROM attempt"))
                 assert [show_delivery(app, job.delivery_id).fence for job in (month, soon)] == [0, 0]
                 clock.advance(0.001)
-                await until(lambda: show_delivery(app, soon.delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, soon.delivery_id).disposition == "delivered")
                 clock.advance(30 * 86_400 - 11)
                 app.enqueue("job", key=4)
-                await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(3,)])
+                await until_async(lambda: query(app, "SELECT count(*) FROM attempt") == [(3,)])
                 assert show_delivery(app, month.delivery_id).disposition == "waiting"
                 clock.advance(1)
-                await until(lambda: show_delivery(app, month.delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, month.delivery_id).disposition == "delivered")
 
         asyncio.run(main())
         assert dead_letters(app) == []

@@ -16,19 +16,11 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from tests.support.engine_support import (
-    assert_verified,
-    drain,
-    idle_worker,
-    query,
-    rig,
-    settings,
-    show_delivery,
-    until,
-)
+from tests.support.engine_support import assert_verified, drain, idle_worker, query, rig, settings, show_delivery
 from tests.support.postgres_callers import django_connection
 from tests.support.services import python
 from tests.support.sqlite_callers import ASYNC, SYNC, connection, prepared_app
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Conflict, InvalidInput, Redrive
 from redrive.app import JobSpec
@@ -143,7 +135,7 @@ def test_a_waiting_worker_notices_what_a_callers_transaction_committed(tmp_path:
                 with connection(app.ledger.path, "sqlite3") as (conn, commit, _):
                     job = app.enqueue("job", key=1, connection=conn)
                     commit()
-                await until(lambda: show_delivery(app, job.delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, job.delivery_id).disposition == "delivered")
 
         asyncio.run(main())
 
@@ -303,6 +295,7 @@ def test_locked_database_raises_ledger_busy_instead_of_a_driver_error(tmp_path: 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_async_enqueues_create_one_job_per_key(tmp_path: Path) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
@@ -342,6 +335,7 @@ app.close()
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("identity-concurrent-one-delivery")
 def test_processes_that_enqueue_the_same_work_at_the_same_moment_make_one_delivery_each(tmp_path: Path) -> None:
     with prepared_app(tmp_path) as app:
@@ -359,7 +353,7 @@ def test_processes_that_enqueue_the_same_work_at_the_same_moment_make_one_delive
                 assert child.stdin is not None
                 child.stdin.write("go\n")
                 child.stdin.flush()
-            created = [int(child.communicate(timeout=30)[0]) for child in children]
+            created = [int(child.communicate(timeout=DEADLINE_S)[0]) for child in children]
         finally:
             for child in children:
                 if child.poll() is None:

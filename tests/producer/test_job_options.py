@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.duties import hurry_duties
 from tests.support.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
+from tests.support.waiting import until
 
 from redrive import UNIQUE, Conflict, Context, InvalidInput, JobSpec, NoOp, Policy, Redrive, Retry, current_context
 from redrive.domain.units import DAY, SECOND

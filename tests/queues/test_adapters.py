@@ -145,6 +145,7 @@ def test_rabbitmq_does_not_mistake_a_delay_queue_for_a_dead_letters_source_queue
     assert (letter.origin, letter.reason) == (queue, "consumer_rejected")
 
 
+@pytest.mark.rabbitmq
 def test_rabbitmq_receives_all_requeued_messages_in_one_batch(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -296,6 +297,7 @@ def test_bullmq_job_for_a_paused_queue_does_not_hide_its_backlog(
 
 
 @pytest.mark.full
+@pytest.mark.rabbitmq
 def test_rabbitmq_refuses_a_message_over_its_own_limit_permanently(request: pytest.FixtureRequest) -> None:
     with connect(new_queue(request, "rabbitmq")) as client:
         client.setup()

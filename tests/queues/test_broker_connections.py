@@ -167,6 +167,7 @@ def test_sqs_uses_the_aws_credential_chain_and_endpoint(
     assert "hunter2" not in caplog.text
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize(
     ("kind", "server"), [("redis-stream", RedisServer), pytest.param("rabbitmq", RabbitServer, marks=pytest.mark.full)]
 )

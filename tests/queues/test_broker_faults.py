@@ -16,11 +16,12 @@ from typing import Any
 import pytest
 import redis
 from tests.support.broker_rig import connect, new_queue
-from tests.support.cli_rig import run, until
+from tests.support.cli_rig import run
 from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.services.needs import required
 from tests.support.services.process import free_port
 from tests.support.source_rig import captured_log, running_worker
+from tests.support.waiting import until
 
 from redrive import ConfigError, Policy, Redrive, RedriveError
 from redrive.bridge.adapters import open_broker
@@ -145,6 +146,7 @@ def test_redis_at_maxmemory_uses_no_attempts_and_is_reported(
 
 
 @pytest.mark.full
+@pytest.mark.rabbitmq
 @pytest.mark.promise("send-backpressure")
 def test_rabbitmq_memory_alarm_uses_no_attempts_and_leaks_no_connection(
     request: pytest.FixtureRequest, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -12,12 +12,15 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import command, environment, until
+from tests.support.cli_rig import command, environment
 from tests.support.mechanism_rig import BROKERS, new_queue, on_queue, rows, wipe
 from tests.support.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
+from tests.support.waiting import until
 
 from redrive import JobSpec
 from redrive.domain import timing
+
+pytestmark = pytest.mark.critical
 
 SERVERS = {"redis": RedisServer, "rabbitmq": RabbitServer, "sqs": MotoServer}
 BUDGET = 8
@@ -109,7 +112,7 @@ def test_crashes_cause_no_lost_early_or_over_retried_jobs_and_no_skipped_schedul
             on_queue(mechanism, wipe)
             workers = [stack.enter_context(process(tmp_path, "worker")) for _ in range(2)]
             until(lambda: [number for number, _ in runs()].count(hanging) > 1, 120)  # noqa: B023
-        until(lambda: time.sleep(0.5) or not rows(app, "SELECT 1 FROM @delivery_state WHERE disposition <= 1"), 240)
+        until(lambda: not rows(app, "SELECT 1 FROM @delivery_state WHERE disposition <= 1"), 240, every_s=0.5)
         until(lambda: ticks()[-1][0] > killed_at, 120)
         occurrences = ticks()
         assert app.operations.verify().ok

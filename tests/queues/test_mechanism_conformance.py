@@ -6,8 +6,8 @@ import asyncio
 import time
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.mechanism_rig import Fleet, rows
+from tests.support.waiting import until
 
 from redrive.domain.gates import Gate, GateKind
 
@@ -39,6 +39,7 @@ def test_max_attempts_delays_limits_and_pauses_apply_however_workers_are_notifie
     assert rows(app, "SELECT count(*) FROM @dead_letter") == [(1,)]
 
 
+@pytest.mark.alone
 @pytest.mark.full_except("sqlite-redis")
 def test_backlog_is_spread_across_every_worker(fleet: Fleet) -> None:
     with fleet.running(), fleet.running(), fleet.running():

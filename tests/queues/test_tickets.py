@@ -8,9 +8,9 @@ import time
 from types import SimpleNamespace
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.mechanism_rig import BROKERS, Fleet, new_queue, on_queue, rows, wipe
 from tests.support.services.brokers import RedisServer
+from tests.support.waiting import until, until_async
 
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -38,9 +38,10 @@ def no_periodic_polls(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def depth_becomes(broker: TicketBroker, depth: int) -> None:
-    async with asyncio.timeout(30):
-        while await broker.depth() != depth:
-            await asyncio.sleep(0.05)
+    async def has_depth() -> bool:
+        return await broker.depth() == depth
+
+    await until_async(has_depth, every_s=0.05)
 
 
 @pytest.mark.slow

@@ -15,8 +15,8 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from tests.support.cli_rig import until
 from tests.support.postgres_callers import django_connection
+from tests.support.waiting import until
 
 from redrive.errors import InvalidInput
 from redrive.receiver import Inbox, sign
@@ -113,6 +113,7 @@ def test_concurrent_duplicate_waits_for_the_first_transaction(engine: sa.Engine,
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("receiver-acts-once")
 def test_only_one_of_many_concurrent_duplicates_is_treated_as_new(engine: sa.Engine) -> None:
     inbox = Inbox()
@@ -147,6 +148,7 @@ def test_inbox_deduplicates_through_async_connections_and_sessions(url: str) -> 
     asyncio.run(main())
 
 
+@pytest.mark.django
 @pytest.mark.promise("receiver-any-connection", "receiver-table-with-yours")
 def test_django_migration_creates_a_working_inbox_table(url: str) -> None:
     from django.core.management import call_command
@@ -217,6 +219,7 @@ def test_inbox_table_stays_bounded_without_explicit_pruning(engine: sa.Engine) -
     assert 60 <= peak_rows <= 60 + PRUNE_EVERY + 1
 
 
+@pytest.mark.critical
 @pytest.mark.promise("receiver-forgets-in-time")
 @pytest.mark.slow_except("sqlite")
 def test_pruning_uses_the_index_and_skips_locked_rows(engine: sa.Engine) -> None:

@@ -145,6 +145,7 @@ def test_backfill_compares_each_past_delivery_with_the_url_it_was_sent_to(scenar
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleRig) -> None:
     scenario.publish(3)
     for name in ("billing", "invoices"):

@@ -11,7 +11,7 @@ from redrive.ledger.stats import replay_scan
 from redrive.recovery.releases import Releases
 from redrive.recovery.resend import Resend
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("replay-passes-blocked-work")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("replay-passes-blocked-work")]
 OTHERS = list("abcde")
 
 

@@ -22,6 +22,7 @@ from tests.support.reads_support import (
     ledger_location,
     opened,
 )
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import Disposition
@@ -108,6 +109,7 @@ def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(ha
     assert (result.sample, result.skipped) == ((delayed,), {"dead": 1})
 
 
+@pytest.mark.django
 def test_bulk_retry_skips_the_jobs_of_a_paused_django_queue(harness: LedgerHarness) -> None:
     failed_delivery(harness, "mail")
     harness.change("INSERT INTO @job_options (seq, pool, options) SELECT seq, 'django.emails', '{}' FROM @delivery")
@@ -185,6 +187,7 @@ def test_bulk_cancel_affects_only_the_previewed_deliveries(harness: LedgerHarnes
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @ONLY_POSTGRES
 def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harness: LedgerHarness) -> None:
     first, second = harness.enqueue("a"), harness.enqueue("b")
@@ -196,7 +199,7 @@ def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harne
             tx.rows(sql("standing"), (first.seq,))
             result = pool.submit(Bulk(harness.ledger).cancel, JOBS, reason="unwanted")
             while harness.state(second.seq)["disposition"] != Disposition.CANCELLED:
-                assert committed.wait(30)
+                assert committed.wait(DEADLINE_S)
                 committed.clear()
             return result
 

@@ -12,9 +12,10 @@ from tests.support.bulk_rig import CONFIRM, SLOW, submit
 from tests.support.bulk_rig import address as address
 from tests.support.bulk_rig import cli as cli
 from tests.support.bulk_rig import testbed as testbed
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, ConsoleRig
 from tests.support.fleet_support import execute
+from tests.support.waiting import until
 
 from redrive.client import Client
 from redrive.console.pages import bulk

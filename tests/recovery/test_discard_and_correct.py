@@ -11,8 +11,8 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.cli_rig import until
 from tests.support.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, LedgerHarness, ledger_location, opened
+from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
 
 from redrive import Redrive
@@ -122,6 +122,7 @@ def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_overrid
     assert len(Operations(harness.ledger).search().items) == 2
 
 
+@pytest.mark.critical
 @pytest.mark.promise("dead-correct", "dead-discard")
 @pytest.mark.parametrize("first", ["release", "discard"])
 @pytest.mark.slow_except("sqlite-release")
@@ -148,7 +149,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
         second = lambda: releases.step(plan.id)  # noqa: E731
     with ThreadPoolExecutor(2) as threads:
         first_future = threads.submit(harness.ledger.transact_sync, hold, "operator")
-        first_started.wait(10)
+        first_started.wait(DEADLINE_S)
         second_future = threads.submit(second)
         if harness.dialect == "sqlite":
             may_commit.wait(0.2)

@@ -34,6 +34,7 @@ from tests.support.redrive_support import (
     start_replay,
     step_replay,
 )
+from tests.support.waiting import DEADLINE_S, NEVER_S
 
 from redrive import Redrive
 from redrive.cli.explain import explain_status
@@ -160,6 +161,7 @@ def test_delivery_requeued_after_its_replay_stopped_is_not_claimed_again(harness
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_claims(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
     view = start_replay(harness)
@@ -175,7 +177,7 @@ def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_c
     for worker in workers:
         worker.start()
     try:
-        assert claimed.wait(30)
+        assert claimed.wait(DEADLINE_S)
         Releases(harness.ledger).halt(view.id, reason="wrong secret")
         assert [harness.reserve(10) for _ in range(5)] == [[]] * 5
     finally:
@@ -201,12 +203,12 @@ def test_open_handler_transaction_does_not_delay_halting_a_replay(harness: Ledge
         """As ``ctx.complete_in`` does in a handler's own transaction."""
         assert close_held(tx, now, harness.closing(lease, OK)) is CompletionStatus.APPLIED
         closed.set()
-        may_commit.wait(30)
+        may_commit.wait(NEVER_S)
 
     with ThreadPoolExecutor(1) as pool:
         future = pool.submit(harness.ledger.transact_sync, handle, "operator")
         try:
-            assert closed.wait(10)
+            assert closed.wait(DEADLINE_S)
             assert stop(Releases(harness.ledger), view).progress == (3, 1, 0, 0, 0)
             assert harness.reserve(10) == []
         finally:
@@ -486,6 +488,7 @@ def test_second_replay_based_on_an_outdated_preview_cannot_send_deliveries_of_a_
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.full_except("sqlite-1")
 def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_queued_deliveries(

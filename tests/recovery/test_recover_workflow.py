@@ -123,6 +123,7 @@ def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.full_except("postgres")
 @pytest.mark.promise("recover-once")
 def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:

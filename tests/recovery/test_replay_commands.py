@@ -12,8 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import call, ok, run, spawn, until
+from tests.support.cli_rig import call, ok, run, spawn
 from tests.support.console_rig import HOUR, INVALID, console_rig
+from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
 
 from redrive import Permanent, Policy, Redrive, WorkerSettings
@@ -67,7 +68,7 @@ def worker(shop: Path) -> Iterator[subprocess.Popen[str]]:
         yield process
     finally:
         process.send_signal(signal.SIGTERM)
-        process.communicate(timeout=30)
+        process.communicate(timeout=DEADLINE_S)
 
 
 def effects(shop: Path) -> list[str]:

@@ -4,11 +4,12 @@ import shlex
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
 from tests.support.earlier_release import Release
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
+from tests.support.waiting import until
 
 from redrive import Permanent, Redrive
 from redrive.domain.gates import Gate, GateKind

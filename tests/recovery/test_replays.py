@@ -783,6 +783,7 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("redrive-survives-kill")
 def test_killed_replay_continues_without_loss_or_duplicates(harness: LedgerHarness) -> None:
     """Killed at statements all over a step, and between two steps."""

@@ -16,20 +16,10 @@ from xml.etree import ElementTree as ET
 import pytest
 from tests.compatibility.record import ROOT, extract
 from tests.support import cli_rig
-from tests.support.cli_rig import (
-    LOCAL,
-    CliResult,
-    alive,
-    children,
-    command,
-    environment,
-    ok,
-    run,
-    until,
-    wait_for_exit,
-)
+from tests.support.cli_rig import LOCAL, CliResult, alive, children, command, environment, ok, run, wait_for_exit
 from tests.support.mechanism_rig import mechanism as mechanism
 from tests.support.mechanism_rig import new_queue, on_queue, rows
+from tests.support.waiting import until
 
 from redrive import Conflict, Policy, Redrive
 from redrive.domain.actor import Role

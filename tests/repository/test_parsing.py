@@ -24,6 +24,7 @@ def mutated(draw: st.DrawFn, samples: list[bytes]) -> bytes:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("parsers-answer-or-say-why")
 @pytest.mark.parametrize("name", sorted(TARGETS))
 @pytest.mark.full_except("delivery-id")

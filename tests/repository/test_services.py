@@ -9,7 +9,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from multiprocessing.connection import wait
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import accepts, free_port
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S, until
 
 ROOT = Path(__file__).resolve().parents[2]
 INSERT = "INSERT INTO item (name) VALUES (%s)"
@@ -175,12 +175,8 @@ def test_postgres_test_server_is_cleaned_up_when_its_parent_process_is_killed() 
         assert Path(home).is_dir()
         assert accepts(int(port))
         starter.send_signal(signal.SIGKILL)
-        starter.wait(10)
-    deadline = time.monotonic() + 20
-    while (Path(home).exists() or accepts(int(port))) and time.monotonic() < deadline:
-        time.sleep(0.02)
-    assert not Path(home).exists()
-    assert not accepts(int(port))
+        starter.wait(DEADLINE_S)
+    until(lambda: not Path(home).exists() and not accepts(int(port)))
 
 
 def test_setup_as_root_installs_apt_packages_without_starting_services(
@@ -213,6 +209,7 @@ def test_setup_as_root_installs_apt_packages_without_starting_services(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("postgres-pooler")
 def test_pgbouncer_in_transaction_mode_does_not_preserve_session_settings(
     table_url: str, postgres: PostgresServer
@@ -363,7 +360,7 @@ def test_frozen_proxy_holds_traffic_and_delivers_it_when_unfrozen(table_url: str
         assert insert.is_alive()
         assert item_names(table_url) == []
         proxy.freeze(False)
-        insert.join(10)
+        insert.join(DEADLINE_S)
         assert not insert.is_alive()
     assert item_names(table_url) == ["late"]
 

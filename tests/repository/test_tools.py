@@ -345,7 +345,7 @@ def small_tree(root: Path, *, index: str = INDEX, mutants: str = "", tests: str 
     write(root, "tests/contract/__init__.py", "")
     write(root, "tests/contract/suite.py", SUITE)
     write(root, "tests/unit/test_x.py", TESTS + tests)
-    markers = '["alone: x", "full: x", "postgres: x", "promise: x", "slow: x"]'
+    markers = '["alone: x", "critical: x", "full: x", "postgres: x", "promise: x", "slow: x"]'
     write(root, "pyproject.toml", f'[tool.pytest.ini_options]\npythonpath = [".", "src"]\nmarkers = {markers}\n')
     write(root, "tests/mutants/registry.toml", mutants)
     write(root, "docs/promises.toml", index)
@@ -404,20 +404,23 @@ def test_guarantee_coverage_lint_fails_if_listed_guarantees_and_pytest_markers_d
 
 def on_both_databases(name: str, promise: str, postgres_tier: str) -> str:
     """Return the source of a test whose SQLite case runs in `make test`."""
+    marks = ", ".join(f"pytest.mark.{mark}" for mark in ["postgres", *postgres_tier.split()])
     return f"""
 @pytest.mark.promise("{promise}")
-@pytest.mark.parametrize("db", [1, pytest.param(2, marks=[pytest.mark.postgres, pytest.mark.{postgres_tier}])])
+@pytest.mark.parametrize("db", [1, pytest.param(2, marks=[{marks}])])
 def {name}(db): pass
 """
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("tooling-can-fail")
 def test_promise_about_locking_or_crashes_needs_a_postgres_case_in_ci(tmp_path: Path) -> None:
     index = """
 sqlite-only = "Concurrent calls create one job."
 only-full = "A SIGKILL loses nothing."
 survives-crashes = "Only its ID names the subject."
+one-shard = "A crash repeats nothing."
 covered = "The row is locked."
 unrelated = "A trace shows the clock of a blocked job."
 demo-shows = "The demo, which is exempt, kills a worker."
@@ -427,16 +430,18 @@ job-context = "Its exemption is out of date."
 @pytest.mark.promise("sqlite-only", "survives-crashes", "unrelated", "demo-shows", "job-context")
 def test_on_sqlite(): pass
 """
-    tests += on_both_databases("test_full", "only-full", "full") + on_both_databases("test_slow", "covered", "slow")
+    tests += on_both_databases("test_full", "only-full", "full") + on_both_databases("test_slow", "one-shard", "slow")
+    tests += on_both_databases("test_critical", "covered", "slow critical")
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
     reported = [name for name in tomllib.loads(index) if f"{name}:" in output]
-    assert (code, reported) == (1, ["sqlite-only", "only-full", "survives-crashes", "job-context"]), output
+    assert (code, reported) == (1, ["sqlite-only", "only-full", "survives-crashes", "one-shard", "job-context"]), output
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("tooling-can-fail")
 def test_race_that_ci_runs_only_on_sqlite_fails_the_check_although_its_promise_is_covered(tmp_path: Path) -> None:
-    tiers = {"test_claims_race": "full", "test_reapers_race": "slow", "test_listing": "full"}
+    tiers = {"test_claims_race": "full", "test_reapers_race": "slow critical", "test_listing": "full"}
     tests = "".join(on_both_databases(name, "limited", tier) for name, tier in tiers.items())
     code, output = run("check_promises.py", small_tree(tmp_path, tests=tests))
     assert (code, re.findall(r"test_x.py::(\w+)", output)) == (1, ["test_claims_race"]), output
@@ -458,6 +463,24 @@ def test_links_and_sessions_of_the_previous_release_are_revoked(): pass
     write(tmp_path, "tests/tenancy/test_y.py", tests)
     code, output = run("check_promises.py", small_tree(tmp_path))
     assert (code, re.findall(r"test_y.py::(\w+)", output)) == (1, ["test_slow", "test_full_case"]), output
+
+
+@pytest.mark.slow
+@pytest.mark.promise("tooling-can-fail")
+def test_slow_test_of_a_critical_subject_or_a_quick_mutant_must_run_in_every_shard(tmp_path: Path) -> None:
+    tiers = {
+        "test_crash": "slow",
+        "test_upgrade": "slow",
+        "test_backup": "slow critical",
+        "test_dump": "full",
+        "test_listing": "slow",
+    }
+    tests = "".join(on_both_databases(name, "limited", tier) for name, tier in tiers.items())
+    mutants = mutant("missed", test="tests/unit/test_x.py::test_listing[2]")
+    mutants += mutant("noticed", test="tests/unit/test_x.py::test_backup[2]")
+    code, output = run("check_promises.py", small_tree(tmp_path, tests=tests, mutants=mutants))
+    reported = re.findall(r"(?:test_x.py::|mutant )(\w+):", output)
+    assert (code, reported) == (1, ["test_crash", "test_upgrade", "missed"]), output
 
 
 @pytest.mark.slow

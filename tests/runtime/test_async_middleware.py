@@ -7,7 +7,8 @@ from contextvars import ContextVar
 import pytest
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
+from tests.support.waiting import NEVER_S, until_async
 
 from redrive import NoOp, Redrive, WorkerSettings
 
@@ -40,7 +41,7 @@ def run(app, *payloads):
 
     async def main():
         async with running_worker(app):
-            await until(lambda: all(app.operations.attempts(job.id) for job in jobs))
+            await until_async(lambda: all(app.operations.attempts(job.id) for job in jobs))
 
     asyncio.run(main())
     return [attempt.error or attempt.category for job in jobs for attempt in app.operations.attempts(job.id)]
@@ -60,7 +61,7 @@ def test_overlapping_jobs_each_have_an_async_session(app, tmp_path):
     async def job(ctx, payload):
         await current.get().execute(text("SELECT 1"))
         sessions.add(current.get())
-        await until(lambda: len(sessions) == 3)
+        await until_async(lambda: len(sessions) == 3)
         return 1 / payload
 
     assert run(app, 0, 1, 2) == ["ZeroDivisionError", "ok", "ok"]
@@ -142,7 +143,7 @@ def test_sync_job_does_not_start_if_middleware_has_used_up_its_timeout(app):
 
     @app.hooks.around_job
     async def slow(ctx, payload):
-        await until(lambda: not ctx.holds_lease())
+        await until_async(lambda: not ctx.holds_lease())
         try:
             yield
         finally:
@@ -168,7 +169,7 @@ def test_cleanup_follows_the_end_of_a_job_that_outlasts_the_drain(app, kind):
 
     def blocking(ctx, payload):
         events.append("started")
-        release.wait(60)
+        release.wait(NEVER_S)
         events.append("ended")
 
     async def waiting(ctx, payload):
@@ -188,9 +189,9 @@ def test_cleanup_follows_the_end_of_a_job_that_outlasts_the_drain(app, kind):
 
     async def main():
         async with running_worker(app):
-            await until(lambda: events)
+            await until_async(lambda: events)
         release.set()
-        await until(lambda: "cleanup" in events)
+        await until_async(lambda: "cleanup" in events)
 
     app.handler("job")({"sync": blocking, "async": waiting, "decorated": lambda *args: waiting(*args)}[kind])
     app.enqueue("job", key=1)

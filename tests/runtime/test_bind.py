@@ -17,7 +17,8 @@ import pytest
 import sqlalchemy as sa
 from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.ext.asyncio import create_async_engine
-from tests.support.engine_support import DEADLINE_S, Receiver, loopback_policy, until
+from tests.support.engine_support import Receiver, loopback_policy
+from tests.support.waiting import NEVER_S, until_async
 
 from redrive import DestinationSettings, JobSpec, Redrive, WorkerSettings
 from redrive.cli.solo import _load_application
@@ -224,21 +225,21 @@ def test_full_pool_does_not_throttle_http_requests(app, internal):
     def respond(request, number):
         if b"held" in request.body:
             requests.append(number)
-            release.wait(DEADLINE_S)
+            release.wait(NEVER_S)
         return 204
 
     @app.handler("job")
     def hold_slot(context, payload):
         started.append(payload)
-        release.wait(DEADLINE_S)
+        release.wait(NEVER_S)
 
     async def work():
         worker = asyncio.create_task(app.work(until_idle=True))
         try:
-            await until(lambda: started)
+            await until_async(lambda: started)
             for number in range(4):
                 await app.publish_async("jobs.send", {"held": True}, event_id=number)
-            await until(lambda: len(requests) == 4)
+            await until_async(lambda: len(requests) == 4)
             assert len(started) == 1
         finally:
             release.set()

@@ -9,15 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from tests.support.engine_support import (
-    DEADLINE_S,
-    ONCE,
-    assert_verified,
-    attempt_outcomes,
-    inject_faulty_ledger,
-    show_delivery,
-    until,
-)
+from tests.support.engine_support import ONCE, assert_verified, attempt_outcomes, inject_faulty_ledger, show_delivery
 from tests.support.fleet_support import (
     FAST_WORKER,
     HOUR_BACKOFF,
@@ -28,7 +20,8 @@ from tests.support.fleet_support import (
     register_handler,
     register_worker,
 )
-from tests.support.worker_time import freeze_monotonic, record_calls
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
+from tests.support.worker_time import LeaseClock, freeze_monotonic, record_calls
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
@@ -39,6 +32,8 @@ from redrive.worker import burst as burst_module
 from redrive.worker.exit_condition import ExitCondition
 
 EAGER_WORKER = replace(FAST_WORKER, poll_s=0.02)
+SHORT_LEASES = replace(FAST_WORKER, lease_s=2)
+"""A new worker waits for half a lease before it recovers an expired one."""
 
 
 @pytest.fixture
@@ -48,7 +43,7 @@ def assert_stays(monkeypatch: pytest.MonkeyPatch) -> Callable[[asyncio.Task[Any]
 
     async def check(worker: asyncio.Task[Any]) -> None:
         exit_checks.clear()
-        await until(lambda: len(exit_checks) >= 3 or worker.done())
+        await until_async(lambda: len(exit_checks) >= 3 or worker.done())
         assert not worker.done()
 
     return check
@@ -94,8 +89,8 @@ def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str, asser
 
         async def main() -> BurstResult | None:
             task = asyncio.create_task(app.work(burst=True))
-            await until(lambda: attempt_outcomes(app, failing_id))
-            await until(lambda: app.operations.status().dispositions["leased"].count == 1)
+            await until_async(lambda: attempt_outcomes(app, failing_id))
+            await until_async(lambda: app.operations.status().dispositions["leased"].count == 1)
             await assert_stays(task)
             release.set()
             async with asyncio.timeout(DEADLINE_S):
@@ -118,12 +113,12 @@ def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
         register_handler(app)
 
         async def main() -> None:
-            task = asyncio.create_task(app.work(burst=True, linger=60))
+            task = asyncio.create_task(app.work(burst=True, linger=NEVER_S))
             await assert_stays(task)
             clock.advance(59)
             await assert_stays(task)
             enqueued = await app.enqueue_async("job", 1, key=1)
-            await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
+            await until_async(lambda: attempt_outcomes(app, enqueued.delivery_id))
             await assert_stays(task)
             clock.advance(59)
             await assert_stays(task)
@@ -135,10 +130,11 @@ def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("worker-burst")
-def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
+def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     payloads: list[Any] = []
-    with make_fleet_app(url) as app:
+    with make_fleet_app(url, worker=SHORT_LEASES, clock=LeaseClock(monkeypatch)) as app:
         register_handler(app, payloads)
         delivery_id = app.enqueue("job", 1, key=1).delivery_id
         assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
@@ -150,9 +146,11 @@ def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
 @pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lease(url: str) -> None:
+def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lease(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It waits for as long as a live worker may need to extend that. Each claim is a write."""
-    with make_fleet_app(url) as app:
+    with make_fleet_app(url, worker=SHORT_LEASES, clock=LeaseClock(monkeypatch)) as app:
         register_handler(app, policy=ONCE)
         delivery_id = app.enqueue("job", 1, key=1).delivery_id
         assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
@@ -171,8 +169,8 @@ def test_burst_worker_returns_none_when_it_is_stopped_early(url: str) -> None:
 
         async def main() -> BurstResult | None:
             stop = asyncio.Event()
-            task = asyncio.create_task(app.work(burst=True, linger=60, stop=stop))
-            await until(app.operations.workers)
+            task = asyncio.create_task(app.work(burst=True, linger=NEVER_S, stop=stop))
+            await until_async(app.operations.workers)
             stop.set()
             async with asyncio.timeout(DEADLINE_S):
                 return await task

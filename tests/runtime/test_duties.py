@@ -9,9 +9,9 @@ import pytest
 import redis
 from tests.runtime.duty_cases import CASES, Scene
 from tests.support.duties import hurry_duties
-from tests.support.engine_support import DEADLINE_S, until
 from tests.support.fleet_support import execute
 from tests.support.mechanism_rig import new_queue
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import LedgerBusy
@@ -36,7 +36,7 @@ def run_until(scene, is_done, work):
         stop = asyncio.Event()
         task = asyncio.create_task(work(stop))
         try:
-            await until(lambda: task.done() or is_done())
+            await until_async(lambda: task.done() or is_done())
         finally:
             stop.set()
             await asyncio.wait_for(task, DEADLINE_S)
@@ -198,6 +198,7 @@ def test_only_a_temporary_failure_of_a_duty_keeps_an_idle_worker(scene, monkeypa
     assert (errors, scene.count("delivery_state WHERE disposition = 2")) == ([], runs)
 
 
+@pytest.mark.critical
 def test_exit_check_leaves_a_lock_with_the_job_that_the_background_run_has_just_unblocked(scene):
     app = scene.open()
     first, _ = (app.enqueue("job", key=pool, lock=1, pool=pool).delivery_id for pool in ("default", "unserved"))

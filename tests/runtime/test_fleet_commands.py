@@ -9,8 +9,9 @@ import signal
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import APP, call, children, environment, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import APP, call, children, environment, ok, run, spawn, wait_for_exit
 from tests.support.fleet_support import execute, insert_unknown_migration, register_worker
+from tests.support.waiting import until
 from tests.support.wording import mentions
 
 from redrive import Redrive, __version__
@@ -274,6 +275,7 @@ def test_cli_lists_the_payload_versions_that_pending_jobs_need(ledger: str) -> N
 
 @pytest.mark.promise("deploy-old-worker-leaves")
 @pytest.mark.full
+@pytest.mark.real_migrations
 def test_worker_exits_after_a_breaking_migration(ledger: str, tmp_path: Path) -> None:
     process = spawn("worker", *JOBS, cwd=tmp_path)
     try:

@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 
 import pytest
-from tests.support.engine_support import until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import record_calls
 
 from redrive import ConfigError, NoOp, Permanent, Policy, Redrive, RedriveError, WorkerSettings
@@ -207,8 +207,8 @@ def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, capl
     monkeypatch.setattr(hook_runner, "GRACE_S", 0.01)
     app.worker_settings = WorkerSettings(slots=1, drain_s=0.1)
     entered, release = threading.Event(), threading.Event()
-    app.hooks.on_dead_letter(lambda letter: (entered.set(), release.wait(60)))
-    app.hooks.on_worker_stop(lambda: release.wait(60))
+    app.hooks.on_dead_letter(lambda letter: (entered.set(), release.wait(NEVER_S)))
+    app.hooks.on_worker_stop(lambda: release.wait(NEVER_S))
 
     async def main():
         stop = asyncio.Event()
@@ -217,13 +217,12 @@ def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, capl
         assert await asyncio.to_thread(entered.wait, 20)
         await app.enqueue_async("work", "fail", key=2)
         await app.enqueue_async("work", key=3)
-        while states(app) != {"dead": 2, "delivered": 1}:
-            await asyncio.sleep(0.01)
+        await until_async(lambda: states(app) == {"dead": 2, "delivered": 1})
         stop.set()
         await worker
 
     try:
-        asyncio.run(asyncio.wait_for(main(), 25))
+        asyncio.run(asyncio.wait_for(main(), DEADLINE_S))
     finally:
         release.set()
     assert (2,) in [record.args for record in caplog.records if record.name == "redrive.hooks"]
@@ -282,7 +281,7 @@ def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog, m
 
     @app.handler("reports.slow")
     async def slow(ctx, payload):
-        await until(lambda: spare_offers)
+        await until_async(lambda: spare_offers)
 
     app.worker_settings = WorkerSettings(slots=2, handlers=["reports.*"])
     for key in (1, 2):

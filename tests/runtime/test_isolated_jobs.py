@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive import UNIQUE, ConfigError, Context, JobFailed, Policy, Redrive, Snooze, WorkerSettings
 from redrive.ledger.integrity.verify import verify
@@ -106,6 +106,7 @@ def enqueue(app: Redrive, handler: str, action: str) -> str:
     return app.enqueue(handler, action, key=UNIQUE).delivery_id
 
 
+@pytest.mark.critical
 @pytest.mark.promise("isolated-job")
 @pytest.mark.full_except("sqlite-cli", "postgres-cli")
 @pytest.mark.parametrize("kind", WORKERS)
@@ -131,6 +132,7 @@ def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: s
     assert process.returncode == 0
 
 
+@pytest.mark.critical
 @pytest.mark.promise("isolated-job")
 @pytest.mark.full_except("sqlite-SIGKILL")
 @pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])

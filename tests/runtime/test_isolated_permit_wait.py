@@ -7,7 +7,7 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from tests.support.engine_support import DEADLINE_S, until
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -42,7 +42,7 @@ def test_isolated_worker_outlasts_its_idle_time_while_it_waits_for_a_permit(url:
             assert (await app.ledger.claim(other, ROUTES, LaneDemand(1), lease_us)).leases
         await app.ledger.reap(100, [0.0], ROUTES)
         due_at = await app.ledger.next_due(ROUTES)
-        await until(lambda: app.ledger.estimate() > due_at)
+        await until_async(lambda: app.ledger.estimate() > due_at)
         mechanism = CountingMechanism(app.ledger)
         child = Worker(
             app.ledger,
@@ -55,7 +55,7 @@ def test_isolated_worker_outlasts_its_idle_time_while_it_waits_for_a_permit(url:
             solo=True,
         )
         running = asyncio.create_task(child.run(Maintenance([], app.random), linger_s=0))
-        await until(lambda: mechanism.claim_count > 3 or running.done())
+        await until_async(lambda: mechanism.claim_count > 3 or running.done())
         await asyncio.to_thread(app.limits.set, Gate(GateKind.HANDLER, "job"), concurrency=2)
         await asyncio.wait_for(running, DEADLINE_S)
 

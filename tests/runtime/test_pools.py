@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from tests.support.reads_support import LEDGERS, ledger_location
+from tests.support.waiting import DEADLINE_S
 
 from redrive import UNIQUE, Context, InvalidInput, JobSpec, Redrive, WorkerSettings
 from redrive.domain.gates import Gate, GateKind
@@ -87,7 +88,7 @@ def test_running_workers_find_a_pool_that_only_a_call_names(app: Redrive, starte
         try:
             for pool in (None, "adhoc"):
                 job = await app.enqueue_async("email", key=UNIQUE, pool=pool)
-                await app.results.wait_async(job.delivery_id, timeout=30)
+                await app.results.wait_async(job.delivery_id, timeout=DEADLINE_S)
                 (attempt,) = await asyncio.to_thread(app.operations.attempts, job.delivery_id)
                 listed = await asyncio.to_thread(app.operations.workers)
                 assert [worker.pools for worker in listed if worker.name == attempt.worker] == [(pool or "default",)]
@@ -184,6 +185,7 @@ def test_urgent_jobs_overtake_a_backlog_of_slow_jobs_at_once(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("postgres-0")
 def test_all_jobs_finish_however_old_the_survey_is(app: Redrive, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:

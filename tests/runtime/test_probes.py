@@ -15,8 +15,9 @@ from pathlib import Path
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
-from tests.support.cli_rig import call, command, environment, until
+from tests.support.cli_rig import call, command, environment
 from tests.support.services.process import free_port
+from tests.support.waiting import until
 
 from redrive import Redrive
 

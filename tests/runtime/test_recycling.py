@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import run, spawn, until, wait_for_exit
+from tests.support.cli_rig import run, spawn, wait_for_exit
+from tests.support.waiting import until
 
 from redrive import UNIQUE, ConfigError, Redrive, WorkerSettings
 from redrive.config.settings import load
@@ -147,13 +148,14 @@ def test_memory_limit_below_the_startup_size_does_not_cause_a_restart_loop(app: 
     assert len(set(pids(app, jobs))) == 1
 
 
+@pytest.mark.critical
 @pytest.mark.promise("isolated-cancel")
 def test_cancelling_an_isolated_job_kills_it_and_its_subprocesses(app: Redrive) -> None:
     (job,) = enqueue(app, "isolated", "hang")
     with worker(app):
         until(Path("started").exists)
         app.operations.cancel(job, reason="not needed")
-        until(lambda: app.operations.show(job).disposition == "cancelled", 30)
+        until(lambda: app.operations.show(job).disposition == "cancelled")
         with Path("lock").open() as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     assert [attempt.error for attempt in app.operations.attempts(job)] == ["Cancelled"]

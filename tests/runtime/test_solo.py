@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import until as wait_until
-from tests.support.engine_support import DEADLINE_S, query, until
+from tests.support.engine_support import query
 from tests.support.fleet_support import execute
 from tests.support.services import python
 from tests.support.services.process_table import alive
+from tests.support.waiting import DEADLINE_S, until, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
@@ -118,6 +118,8 @@ def kill_on_exit(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[
         process.wait()
 
 
+@pytest.mark.critical
+@pytest.mark.alone
 @pytest.mark.promise("poison-attempted-alone")
 def test_job_that_crashes_its_worker_makes_each_other_job_lose_at_most_one_attempt(shop: Shop) -> None:
     # A longer lease, so that one process does not take a stall of the other for a crash.
@@ -125,7 +127,7 @@ def test_job_that_crashes_its_worker_makes_each_other_job_lose_at_most_one_attem
     tasks.write_text(tasks.read_text().replace("slots=50, lease_s=1.0", "slots=15, solo_children=2, lease_s=3.0"))
     shop.enqueue([{"n": n, "poison": n == 20} for n in range(60)])
     with kill_on_exit(shop.worker("--processes", "2", "--until-idle")) as fleet:
-        assert fleet.wait(DEADLINE_S * 6) == 0
+        assert fleet.wait(DEADLINE_S * 2) == 0
     final_states = shop.ended()
     assert final_states["dead", 3] == 1, final_states
     assert final_states["delivered", 1] + final_states["delivered", 2] == 59, "an innocent lost more than one attempt"
@@ -154,7 +156,7 @@ def test_poison_job_does_not_kill_the_embedding_process_again(shop: Shop) -> Non
     shop.enqueue([{"n": n, "poison": n == 3} for n in range(6)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.start("shop_tasks.py")) as script:
-        assert script.wait(DEADLINE_S * 2) == 0
+        assert script.wait(DEADLINE_S) == 0
         assert {process for _, process, _ in shop.calls() if process != script.pid}
     assert shop.ended() == {("delivered", 2): 5, ("dead", 3): 1}
     assert script.pid not in {process for n, process, _ in shop.calls() if n == 3}
@@ -205,7 +207,7 @@ def test_isolated_processes_load_a_multi_module_application_and_its_ledger(shop:
     shop.enqueue([{"n": n, "poison": n % 2} for n in range(6)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.start("shop-script.py", shop.url)) as script:
-        assert script.wait(DEADLINE_S * 2) == 0
+        assert script.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 3, ("dead", 3): 3}
     assert script.pid not in {process for _, process, _ in shop.calls()}
 
@@ -219,7 +221,7 @@ def test_script_without_a_main_guard_starts_no_second_worker(shop: Shop) -> None
     shop.enqueue([{"n": n} for n in range(4)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.start("shop_tasks.py")) as script:
-        assert script.wait(DEADLINE_S * 2) == 0
+        assert script.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 4}
     assert {process for _, process, _ in shop.calls()} == {script.pid}, "it did it itself"
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "and the one that was lost"
@@ -241,6 +243,7 @@ def _write_unguarded_script(shop: Shop, end: str) -> Path:
     return shop.folder / "tops"
 
 
+@pytest.mark.alone
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("script_tail", UNGUARDED.values(), ids=UNGUARDED)
 @pytest.mark.parametrize("launch_args", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
@@ -252,7 +255,7 @@ def test_module_without_a_main_guard_is_not_rerun_in_an_isolated_process(
     shop.enqueue([{"n": n} for n in range(3)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.start(*launch_args)) as script:
-        assert script.wait(DEADLINE_S * 2) == 0
+        assert script.wait(DEADLINE_S) == 0
     assert top_level_log.read_text() == "x"
     assert shop.ended() == {("delivered", 2): 3, **({("delivered", 1): 1} if "{seed}" in script_tail else {})}
     assert {process for _, process, _ in shop.calls()} == {script.pid}, "it did it itself"
@@ -267,7 +270,7 @@ def test_poison_job_in_a_script_without_a_main_guard_is_dead_lettered(shop: Shop
     statuses = []
     while statuses[-1:] != [0] and len(statuses) < 5:
         with kill_on_exit(shop.start("shop_tasks.py")) as script:
-            statuses.append(script.wait(DEADLINE_S * 2))
+            statuses.append(script.wait(DEADLINE_S))
     assert statuses == [-signal.SIGKILL] * 3 + [0]
     assert tops.read_text() == "xxxx"
     ended = shop.ended()
@@ -309,6 +312,7 @@ class SlowClosingLedger:
         return await self._ledger.close_attempts(*args)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("alone-is-alone")
 def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_next_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -340,7 +344,7 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
         )
         reaping = Maintenance([MaintenanceTask("reaping", 0.05, worker.reap)], lambda: 0.5)
         running = asyncio.create_task(worker.run(reaping))
-        await until(lambda: query(app, "SELECT count(*) FROM attempt WHERE outcome = 'delivered'") == [(4,)])
+        await until_async(lambda: query(app, "SELECT count(*) FROM attempt WHERE outcome = 'delivered'") == [(4,)])
         worker.stop()
         await running
 
@@ -350,6 +354,8 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
     app.close()
 
 
+@pytest.mark.critical
+@pytest.mark.alone
 @pytest.mark.promise("alone-is-alone")
 @pytest.mark.full_except("postgres")
 def test_job_that_crashes_a_subprocess_does_not_make_the_job_run_before_it_lose_an_attempt(shop: Shop) -> None:
@@ -359,7 +365,7 @@ def test_job_that_crashes_a_subprocess_does_not_make_the_job_run_before_it_lose_
     shop.enqueue([{"n": n, "poison": n % 2, "s": 0} for n in range(4)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker("--until-idle")) as worker:
-        assert worker.wait(DEADLINE_S * 2) == 0
+        assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 2, ("dead", 3): 2}
 
 
@@ -374,7 +380,7 @@ def test_isolated_job_that_blocks_the_event_loop_delays_others_only_briefly(shop
     shop.enqueue([{"n": n, "s": 3600 if n == 1 else 0} for n in range(3)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker("--until-idle")) as worker:
-        assert worker.wait(DEADLINE_S * 2) == 0
+        assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 2, ("dead", 3): 1}
 
 
@@ -393,7 +399,7 @@ def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_wo
     shop.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="they asked")
     shop.enqueue([{"n": n, "s": 0.02} for n in range(100, 1000)])
     with kill_on_exit(shop.worker("--burst")) as worker:
-        assert worker.wait(DEADLINE_S * 2) == 0
+        assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("waiting", 1): 3, ("delivered", 1): 900}
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "this worker and the lost one"
 
@@ -406,18 +412,19 @@ def test_no_isolated_process_starts_until_the_paused_handler_is_resumed(shop: Sh
     pausing, handler = shop.app.operations.pausing, Gate(GateKind.HANDLER, "job")
     pausing.pause(handler, reason="it hangs")
     with kill_on_exit(shop.worker("--burst")) as worker:
-        assert worker.wait(DEADLINE_S * 2) == 0
+        assert worker.wait(DEADLINE_S) == 0
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(2,)], "this worker and the lost one"
-    with kill_on_exit(shop.worker()) as worker:
-        wait_until(lambda: any(listed.pid == worker.pid for listed in shop.app.operations.workers()))
+    with kill_on_exit(shop.worker("--lease", "30s")) as worker:
+        until(lambda: any(listed.pid == worker.pid for listed in shop.app.operations.workers()))
         pausing.resume(handler, reason="fixed")
-        wait_until(lambda: shop.ended() == {("delivered", 2): 1})
+        until(lambda: shop.ended() == {("delivered", 2): 1})
         worker.terminate()
         assert worker.wait(DEADLINE_S) == 0
     assert [pid == worker.pid for _, pid, _ in shop.calls()] == [False]
 
 
 @pytest.mark.full
+@pytest.mark.alone
 @pytest.mark.promise("solo-lane-is-wide")
 def test_lost_workers_jobs_are_retried_in_parallel_child_processes(shop: Shop) -> None:
     """60 suspects of a quarter of a second each, one after the other, would take 15 s."""
@@ -425,13 +432,13 @@ def test_lost_workers_jobs_are_retried_in_parallel_child_processes(shop: Shop) -
     simulate_lost_worker(shop)
     started_at = time.monotonic()
     with kill_on_exit(shop.worker("--until-idle")) as worker:
-        assert worker.wait(DEADLINE_S * 2) == 0
+        assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 60}
     children = {process for _, process, _ in shop.calls()}
     assert 2 <= len(children) <= 8
     assert worker.pid not in children
     assert len(shop.calls()) > 2 * len(children), "a child takes one after the other without starting anew"
-    assert time.monotonic() - started_at < DEADLINE_S * 2
+    assert time.monotonic() - started_at < 40
 
 
 @pytest.mark.promise("solo-lane-is-wide")
@@ -440,15 +447,17 @@ def test_isolated_processes_exit_when_their_worker_is_killed(shop: Shop) -> None
     shop.enqueue([{"n": n, "s": 30} for n in range(2)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        wait_until(shop.calls)
+        until(shop.calls)
         (child, *_) = {process for _, process, _ in shop.calls()}
         assert child != worker.pid
         worker.send_signal(signal.SIGKILL)
         worker.wait()
-    wait_until(lambda: not alive(child), DEADLINE_S)
+    until(lambda: not alive(child))
     assert not alive(child)
 
 
+@pytest.mark.critical
+@pytest.mark.alone
 @pytest.mark.promise("children-end-with-their-work")
 @pytest.mark.full_except("postgres")
 def test_isolated_processes_shut_down_in_parallel_with_their_worker(shop: Shop) -> None:
@@ -458,13 +467,13 @@ def test_isolated_processes_shut_down_in_parallel_with_their_worker(shop: Shop) 
     shop.enqueue([{"n": 0, "s": 0}])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        wait_until(shop.calls)
+        until(shop.calls)
         ((_, child, _),) = shop.calls()
         shop.enqueue([{"n": 1, "s": 5.0}])
-        wait_until(lambda: len(shop.calls()) >= 2)
+        until(lambda: len(shop.calls()) >= 2)
         assert shop.calls()[1][1] == worker.pid
         worker.send_signal(signal.SIGTERM)
-        wait_until(lambda: not alive(child), DEADLINE_S)
+        until(lambda: not alive(child))
         assert shop.ended() == {("delivered", 2): 1, ("leased", 1): 1}, "it still has its own attempt"
         assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 1, ("delivered", 1): 1}
@@ -479,7 +488,7 @@ def test_sigterm_to_every_process_lets_isolated_attempts_finish(shop: Shop) -> N
     shop.enqueue([{"n": 0, "s": 3.0}])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        wait_until(shop.calls)
+        until(shop.calls)
         ((_, child, _),) = shop.calls()
         for pid in (child, worker.pid):
             os.kill(pid, signal.SIGTERM)
@@ -488,10 +497,11 @@ def test_sigterm_to_every_process_lets_isolated_attempts_finish(shop: Shop) -> N
     assert shop.ended() == {("delivered", 2): 1}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("solo-lane-is-wide")
 def test_no_isolated_process_is_started_unless_a_worker_crashed(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 0} for n in range(50)])
-    with kill_on_exit(shop.worker("--until-idle")) as worker:
+    with kill_on_exit(shop.worker("--until-idle", "--lease", "30s")) as worker:
         assert worker.wait(DEADLINE_S) == 0
     assert {process for _, process, _ in shop.calls()} == {worker.pid}
     rows = execute(shop.url, "SELECT count(*) FROM {s}worker")

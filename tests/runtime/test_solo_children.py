@@ -8,14 +8,13 @@ import os
 import resource
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
 import pytest
-from tests.support.engine_support import DEADLINE_S
 from tests.support.services.threads import no_new_threads
+from tests.support.waiting import until
 from tests.support.worker_time import freeze_monotonic
 
 from redrive.errors import ConfigError
@@ -40,13 +39,6 @@ FAILS_TO_START = "sys.exit(2)"
 SLOW = "os.read(fd, 1); begin(); work(); os.read(fd, 1)"
 """Begins once it is told to."""
 IGNORES_DRAIN = "begin(); time.sleep(600)"
-
-
-def until(condition: Callable[[], bool | None]) -> None:
-    end = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < end, "it did not come to that"
-        time.sleep(0.005)
 
 
 class Rig:
@@ -115,6 +107,7 @@ def test_no_job_subprocess_is_started_while_an_existing_one_is_idle(rig: Rig) ->
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("children-as-they-are-needed")
 def test_job_subprocesses_that_exit_normally_after_running_jobs_can_be_started_again_without_limit(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
@@ -127,6 +120,7 @@ def test_job_subprocesses_that_exit_normally_after_running_jobs_can_be_started_a
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("children-as-they-are-needed")
 @pytest.mark.parametrize("script", [DIES, "begin(); os.kill(os.getpid(), 9)"])
 def test_subprocess_killed_by_its_job_does_not_count_as_a_subprocess_startup_failure(rig: Rig, script: str) -> None:

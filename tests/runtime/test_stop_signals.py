@@ -11,7 +11,8 @@ from pathlib import Path
 
 import psutil
 import pytest
-from tests.support.cli_rig import command, environment, until
+from tests.support.cli_rig import command, environment
+from tests.support.waiting import until
 
 from redrive import Redrive
 

@@ -9,18 +9,9 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
-from tests.support.cli_rig import until as wait_until
-from tests.support.engine_support import (
-    DEADLINE_S,
-    FAST,
-    attempt_outcomes,
-    drain,
-    make_app,
-    running_worker,
-    show_delivery,
-    until,
-)
-from tests.support.worker_time import freeze_monotonic, record_calls
+from tests.support.engine_support import FAST, attempt_outcomes, drain, make_app, running_worker, show_delivery
+from tests.support.waiting import DEADLINE_S, until, until_async
+from tests.support.worker_time import LeaseClock, freeze_monotonic, record_calls
 
 from redrive import Context, Redrive
 from redrive.console import Console
@@ -33,10 +24,10 @@ from redrive.worker.settings import WorkerSettings
 
 
 @pytest.fixture
-def app(tmp_path: Path) -> Iterator[Redrive]:
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
     release = threading.Event()
     settings = WorkerSettings(slots=2, lease_s=2, reap_s=0.1, drain_s=0.1, poll_s=0.1, solo_children=0)
-    with make_app(tmp_path, worker=settings) as application:
+    with make_app(tmp_path, worker=settings, clock=LeaseClock(monkeypatch)) as application:
 
         @application.handler("hangs", policy=FAST, timeout=0.05)
         def hangs(context: Context, payload: Any) -> None:
@@ -74,9 +65,9 @@ def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_t
     def slow(context: Context, payload: Any) -> None:
         if context.attempt == 1:
             clock.advance(1)
-            wait_until(lambda: exit_checks and exit_checks[-1]._slots.stuck.entries)
+            until(lambda: exit_checks and exit_checks[-1]._slots.stuck.entries)
             exit_checks.clear()
-            wait_until(lambda: len(exit_checks) >= 2)  # the worker knows that it is stuck, and stays
+            until(lambda: len(exit_checks) >= 2)  # the worker knows that it is stuck, and stays
 
     job = app.enqueue("slow", key=1)
     drain(app)
@@ -104,11 +95,11 @@ def test_other_jobs_run_when_a_hung_job_hangs_again_after_a_worker_restart(
 
     async def main() -> None:
         async with running_worker(app):
-            await until(lambda: app.operations.status().stuck_handlers)
+            await until_async(lambda: app.operations.status().stuck_handlers)
             assert 'redrive_stuck_attempts{handler="hangs"} 1' in ops.get("/metrics").text
         async with running_worker(app):
-            await until(lambda: warnings() == 2)
+            await until_async(lambda: warnings() == 2)
             other_job = app.enqueue("other", key=1)
-            await until(lambda: show_delivery(app, other_job.delivery_id).disposition == "delivered")
+            await until_async(lambda: show_delivery(app, other_job.delivery_id).disposition == "delivered")
 
     asyncio.run(main())

@@ -17,17 +17,8 @@ from multiprocessing import connection
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import (
-    APP,
-    alive,
-    call,
-    children,
-    command,
-    environment,
-    spawn,
-    until,
-    wait_for_exit,
-)
+from tests.support.cli_rig import APP, alive, call, children, command, environment, spawn, wait_for_exit
+from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
 
 pytestmark = pytest.mark.slow
@@ -80,7 +71,7 @@ def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     first, counted, last = result.err.splitlines()
     assert first == (
         "redrive up: sqlite:///redrive.db (development), handlers die, hang, work, webhook, 0 destinations, 7 slots, "
-        "lease 1 s; Ctrl-C drains"
+        "lease 30 s; Ctrl-C drains"
     )
     assert re.fullmatch(r"\d\d:\d\d:\d\dZ 1 attempt ended: 1 delivered", counted)
     assert last == "nothing is left to do"
@@ -192,8 +183,8 @@ def test_second_sigint_to_the_supervisor_kills_every_worker_process(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     for number in range(2):
-        enqueue(folder, "hang", "60", str(number))
-    process = spawn("worker", "--processes", "2", "--slots", "1", "--drain", "60s", cwd=folder)
+        enqueue(folder, "hang", "600", str(number))
+    process = spawn("worker", "--processes", "2", "--slots", "1", "--drain", "10m", cwd=folder)
     running.append(process)
     until(lambda: len(pids_of(folder)) == 2)
     pids = children(process.pid)
@@ -201,10 +192,8 @@ def test_second_sigint_to_the_supervisor_kills_every_worker_process(
     assert process.stderr is not None
     while "draining" not in process.stderr.readline():
         pass
-    started_at = time.monotonic()
     process.send_signal(signal.SIGINT)
-    assert process.wait(5) == 130
-    assert time.monotonic() - started_at < 5
+    assert process.wait(DEADLINE_S) == 130
     assert not any(map(alive, pids))
     assert counts(folder)["leased"] == 2
     assert ledger_verifies(folder)
@@ -226,6 +215,7 @@ def test_supervisor_replaces_a_worker_process_that_dies(folder: Path, running: l
 
 @pytest.mark.promise("budget-poison-handler")
 @pytest.mark.full
+@pytest.mark.alone
 def test_job_that_kills_its_process_crashes_one_worker_then_is_retried_in_subprocesses_until_dead(folder: Path) -> None:
     """Every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
     enqueue(folder, "die", "null", "a")
@@ -243,6 +233,7 @@ def test_job_that_kills_its_process_crashes_one_worker_then_is_retried_in_subpro
     assert ledger_verifies(folder)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("worker-no-orphans")
 @pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGSTOP])
 @pytest.mark.full_except("9")
@@ -320,6 +311,7 @@ def supervised(folder: Path, *child: str, drain_s: float = 60) -> subprocess.Pop
     )
 
 
+@pytest.mark.critical
 def test_child_that_ignores_sigterm_is_killed_after_the_shutdown_timeout(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
@@ -411,7 +403,7 @@ def at_terminal(
         preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
     )
     os.close(child_fd)
-    output, deadline = "", time.monotonic() + 20
+    output, deadline = "", time.monotonic() + DEADLINE_S
     sent = False
     while time.monotonic() < deadline:
         if not sent and wait_for in output and ready(process.pid):
@@ -427,7 +419,7 @@ def at_terminal(
             break
     if process.poll() is None and time.monotonic() >= deadline:
         process.kill()
-    code = process.wait(5)
+    code = process.wait(DEADLINE_S)
     os.close(main_fd)
     return code, output
 
@@ -471,7 +463,7 @@ def test_terminal_output_has_colour_unless_no_color_is_set(folder: Path) -> None
         capture_output=True,
         text=True,
         stdin=subprocess.DEVNULL,
-        timeout=20,
+        timeout=DEADLINE_S,
     )
     assert "✗ dead" in result.stdout
     assert "\x1b[31m" not in result.stdout

@@ -9,7 +9,8 @@ import sqlite3
 import subprocess
 
 import pytest
-from tests.support.cli_rig import call, command, environment, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import call, command, environment, run, spawn, wait_for_exit
+from tests.support.waiting import until
 
 from redrive import Policy, Redrive, WorkerSettings
 

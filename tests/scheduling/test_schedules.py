@@ -96,6 +96,7 @@ def test_each_due_time_creates_one_job_keyed_by_its_scheduled_time(harness: Sche
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("schedule-once")
 def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarness) -> None:
     definitions = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
@@ -650,6 +651,7 @@ def test_run_that_was_waiting_before_a_pause_runs_after_it(harness: ScheduleHarn
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("schedule-every-due-time")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")

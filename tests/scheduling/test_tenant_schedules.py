@@ -69,6 +69,7 @@ def shop(url: str) -> Iterator[Shop]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("tenant-schedule")
 def test_tenants_with_the_same_schedule_name_get_their_own_runs(shop: Shop) -> None:
     schedules = shop.app.tenant_schedules
@@ -146,6 +147,7 @@ def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("tenant-schedule")
 def test_concurrent_workers_enqueue_a_burst_once_and_in_batches(shop: Shop) -> None:
     count, batch_sizes = BATCH_SIZE + 30, []

@@ -61,6 +61,7 @@ def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("schedule-survives-kills")
 @pytest.mark.parametrize(
     ("kind", "point"), [("sqlite", "enqueue.before_commit"), ("postgres", "enqueue.after_commit")], ids=str

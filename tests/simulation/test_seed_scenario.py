@@ -163,6 +163,7 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
 @pytest.mark.full_except("sqlite-1")
 def test_rate_limit_is_respected_when_a_tenth_of_the_jobs_ask_to_be_retried_later(fleet: Fleet) -> None:

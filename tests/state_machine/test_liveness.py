@@ -18,7 +18,7 @@ from redrive.domain.units import SECOND
 from redrive.testing import Clock, Sandbox
 from redrive.webhooks.guard import AddressPolicy
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("accepted-work-runs")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("accepted-work-runs")]
 STEP_COUNT = 40
 
 

@@ -15,9 +15,10 @@ from pathlib import Path
 import redis
 from celery import Celery
 from kombu import Connection
-from tests.support.cli_rig import environment, until
+from tests.support.cli_rig import environment
 from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import until
 
 from redrive import Redrive
 

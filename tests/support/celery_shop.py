@@ -14,7 +14,8 @@ from typing import Any
 
 from celery import Celery
 from kombu import pools
-from tests.support.cli_rig import command, environment, until
+from tests.support.cli_rig import command, environment
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.domain.gates import Rate

@@ -9,7 +9,6 @@ import os
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -29,7 +28,7 @@ APP = """
 import os, pathlib, signal, time
 from redrive import NoOp, Permanent, Policy, Redrive, Retry
 
-app = Redrive(worker=__import__("redrive.worker.settings", fromlist=["x"]).WorkerSettings(lease_s=1.0, reap_s=0.05))
+app = Redrive()
 QUICK = Policy(max_attempts=3, base="1ms", cap="10ms")
 
 
@@ -141,15 +140,6 @@ def wait_for_exit(process: subprocess.Popen[str], timeout_s: float = 60) -> CliR
 def call(*arguments: str, cwd: Path, **extra: str) -> CliResult:
     """Run a real process to its end."""
     return wait_for_exit(spawn(*arguments, cwd=cwd, **extra))
-
-
-def until(condition: Callable[[], Any], timeout_s: float = 60) -> Any:
-    """What ``condition`` returns once it is true."""
-    deadline = time.monotonic() + timeout_s
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "it never became true"
-        time.sleep(0.02)
-    return result
 
 
 @dataclass

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
+from tests.support.waiting import DEADLINE_S
 
 from redrive.recovery.plans import Plans
 
@@ -73,7 +74,7 @@ class BlockedPlans:
 
         def blocking(plans: Plans, selection: Any, **options: Any) -> Any:
             self.begun += 1
-            assert not should_block(selection) or self.go.wait(30)
+            assert not should_block(selection) or self.go.wait(DEADLINE_S)
             return original(plans, selection, **options)
 
         monkeypatch.setattr("redrive.console.background_queries.MAX_INLINE_DELIVERIES", 2)

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.cli_rig import receiver
 
-from redrive import AddressPolicy, DestinationSettings, Redrive, RedriveError
+from redrive import AddressPolicy, DestinationSettings, Redrive, RedriveError, WorkerSettings
 from redrive.domain.actor import Actor, Role
 from redrive.testing import Clock
 
@@ -29,6 +29,7 @@ class Saas:
         """Return another process's view of the same ledger. Close it after use."""
         policy = AddressPolicy.build(["127.0.0.0/8"], [self.hooks.port], allow_http=True)
         defaults = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": self.clock}
+        defaults["worker"] = WorkerSettings(solo_children=0)  # or each run searches every loaded module for the app
         return Redrive(self.url, **{**defaults, **options})
 
     @property

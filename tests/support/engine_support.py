@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from tests.support.waiting import DEADLINE_S, until_async
+
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
@@ -32,8 +34,6 @@ FAST = Policy(max_attempts=3, base="1ms", cap="5ms")
 """Three attempts, milliseconds apart."""
 ONCE = Policy(max_attempts=1)
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
-DEADLINE_S = 20.0
-"""No test waits longer than this for anything."""
 
 
 def make_app(folder: Path, *, name: str = "ledger.db", init: bool = True, **options: Any) -> Redrive:
@@ -79,15 +79,8 @@ async def idle_worker(app: Redrive) -> Any:
 
     with mock.patch.object(app.ledger, "next_due", recording_next_due):
         async with running_worker(app) as stop:
-            await until(lambda: results)
+            await until_async(lambda: results)
             yield stop
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    """Wait until something is so; fails after :data:`DEADLINE_S`."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 def show_delivery(app: Redrive, delivery: str) -> DeliveryView:

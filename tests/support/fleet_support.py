@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import psycopg
-from tests.support.engine_support import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.ports import LaneDemand
@@ -19,7 +19,7 @@ from redrive.worker.settings import WorkerSettings
 
 POLICY = Policy(max_attempts=3, base="1ms", cap="5ms")
 HOUR_BACKOFF = Policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
-FAST_WORKER = WorkerSettings(slots=10, lease_s=2.0, reap_s=0.05, poll_s=0.5, drain_s=5.0)
+FAST_WORKER = WorkerSettings(slots=10, reap_s=0.05, poll_s=0.5, drain_s=5.0)
 Route = tuple[str, int]
 
 

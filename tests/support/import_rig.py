@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 
 import amqp
 import boto3
-from tests.support.cli_rig import ok, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, spawn, wait_for_exit
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.message import decode

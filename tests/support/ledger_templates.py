@@ -2,13 +2,12 @@
 
 While :func:`copied_ledgers` is active, ``app.init()`` and ``redrive init`` in the test process copy a template into a
 new SQLite file or an untouched ``database``. Each copy gets its own environment and creation time. Anything else runs
-the real migrations, and so does every test whose node ID matches :data:`RUNS_MIGRATIONS`.
+the real migrations, and so does every test marked ``real_migrations``.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import sqlite3
 import threading
 import time
@@ -31,8 +30,6 @@ from redrive.process.fork import FORK_LOCK
 if TYPE_CHECKING:
     from tests.support.services.postgres import PostgresServer
 
-RUNS_MIGRATIONS = re.compile(r"migrat|upgrade|(?<![a-z])init|test_open\.py|tests/(compatibility|docs|examples)/")
-
 _FIRST_USER_OID = 16384
 _IS_TOUCHED = f"""
 SELECT EXISTS (SELECT FROM pg_depend WHERE objid >= {_FIRST_USER_OID})
@@ -52,16 +49,15 @@ _replacing = threading.Lock()
 
 
 @contextmanager
-def copied_ledgers() -> Iterator[None]:
-    """Make redrive create new ledgers from templates."""
+def copied_ledgers(may_copy: Callable[[], object]) -> Iterator[None]:
+    """Make redrive create new ledgers from templates whenever ``may_copy()`` is true."""
     version, sqlite_migrations = redrive.__version__, sqlite_migrate.migrations()
     _sqlite_template()  # before any test patches redrive
 
     def create_quickly(
         url: str, environment: str, clock: Callable[[], int] | None = None, *args: Any, **options: Any
     ) -> list[SchemaMigration]:
-        test = os.environ.get("PYTEST_CURRENT_TEST")
-        if test and not RUNS_MIGRATIONS.search(test) and redrive.__version__ == version:
+        if may_copy() and redrive.__version__ == version:
             if _is_new_file(url) and sqlite_migrate.migrations() == sqlite_migrations:
                 new_ledger(path_of(url), environment, clock() if clock else time.time_ns() // 1000)
                 return list(sqlite_migrations)

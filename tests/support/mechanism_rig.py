@@ -11,7 +11,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 import pytest
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive import Context, Policy, Redrive, Retry, WorkerSettings
 from redrive.queues.broker import TicketBroker

@@ -18,6 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Context, Redrive
 from redrive.worker.settings import WorkerSettings
@@ -34,7 +35,6 @@ ASYNC = [
     "AsyncSession asyncpg",
 ]
 CONNECTION_KINDS = [*SYNC, *ASYNC]
-DEADLINE_S = 20.0
 _idle_ledgers: dict[int, list[str]] = {}
 """Ledgers that no test uses, by their server's port: making one takes longer than most tests."""
 FILLED = (

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from starlette.testclient import TestClient
-from tests.support.cli_rig import until
 from tests.support.console_rig import BUSY, INVALID, ConsoleRig
+from tests.support.waiting import until
 
 from redrive import Policy
 from redrive.domain.units import DAY, HOUR, SECOND

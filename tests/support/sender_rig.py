@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import uvloop
-from tests.support.engine_support import until
+from tests.support.waiting import until_async
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Sender, Timeouts, Tls
@@ -94,7 +94,7 @@ async def time_out(
 ) -> Observation:
     """Run ``send`` until ``is_waiting()``, check that it ends after ``timeout_s``, no sooner, and return the result."""
     sending = asyncio.create_task(send)
-    await until(lambda: is_waiting() or sending.done())
+    await until_async(lambda: is_waiting() or sending.done())
     await skip_time(timeout_s - _MARGIN_S)
     assert not sending.done(), f"ended before its timeout: {sending.result()}"
     await skip_time(_MARGIN_S)

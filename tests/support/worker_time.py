@@ -10,7 +10,8 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.support import cli_rig, engine_support
+from tests.support import engine_support
+from tests.support.waiting import until, until_async
 
 from redrive.worker.heartbeat import Heartbeat
 
@@ -74,11 +75,11 @@ class LeaseClock:
 
     async def wait(self, seconds: float) -> None:
         """Wait while the workers send their heartbeats for this long."""
-        await engine_support.until(self._has_passed(seconds))
+        await until_async(self._has_passed(seconds))
 
     def block(self, seconds: float) -> None:
         """Like :meth:`wait`, but block the calling thread."""
-        cli_rig.until(self._has_passed(seconds), engine_support.DEADLINE_S)
+        until(self._has_passed(seconds))
 
     def _has_passed(self, seconds: float) -> Callable[[], bool]:
         end = self.seconds() + seconds

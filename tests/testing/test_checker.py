@@ -335,6 +335,7 @@ def test_consistency_check_flags_deliveries_never_attempted_in_a_finished_run(re
     assert report.summary()["overdue"] == len(record.names)
 
 
+@pytest.mark.critical
 def test_consistency_check_of_a_killed_run_reports_unfinished_deliveries_only_after_a_grace_period(
     record: Record, tmp_path: Path
 ) -> None:
@@ -387,6 +388,7 @@ def test_consistency_check_accepts_an_unacknowledged_enqueue_whether_or_not_it_w
     assert report.counts["unacknowledged"] == 1
 
 
+@pytest.mark.critical
 def test_logs_are_read_without_the_line_that_a_kill_cut_off(tmp_path: Path) -> None:
     producer, effects = ProducerLog(tmp_path / "producer.jsonl"), EffectsLog(tmp_path / "effects.jsonl")
     producer.tried(event="evt_1")

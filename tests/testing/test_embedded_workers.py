@@ -7,7 +7,8 @@ import pytest
 import sqlalchemy as sa
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
-from tests.support.engine_support import DEADLINE_S, running_worker, until
+from tests.support.engine_support import running_worker
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Redrive
 from redrive.errors import Conflict, NotFound
@@ -45,7 +46,7 @@ def client_for(app):
 def test_error_is_logged_before_the_worker_is_awaited(app, caplog):
     async def main():
         worker = asyncio.create_task(app.work())
-        await until(worker.done)
+        await until_async(worker.done)
         [record] = [record for record in caplog.records if record.levelname == "ERROR"]
         assert isinstance(worker.exception(), NotFound)
         assert worker.exception().hint in record.getMessage()
@@ -87,7 +88,7 @@ def test_worker_of_an_async_fixture_pauses(app, events):
     with asyncio.Runner() as runner:
         stack = contextlib.AsyncExitStack()
         runner.run(stack.enter_async_context(running_worker(app)))
-        runner.run(until(lambda: "job" in events))
+        runner.run(until_async(lambda: "job" in events))
         runner.run(enter_on_the_workers_loop())
         with Sandbox(app):
             assert events == ["start", "job", "stop"]
@@ -98,5 +99,5 @@ def test_unbound_worker_runs_in_the_sandbox_where_it_started_and_nowhere_else(ap
     with contextlib.ExitStack() as stack, Sandbox(app):
         app.enqueue("job")
         stack.enter_context(client_for(app))
-        asyncio.run(until(lambda: "job" in events))
+        asyncio.run(until_async(lambda: "job" in events))
     assert events == ["start", "job", "stop"]

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.services.process_table import alive
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.testing.receiver import Receiver, read_log
 from redrive.testing.script import ResponseScript
@@ -191,6 +191,7 @@ def test_restarted_receiver_resumes_counting_after_a_partial_log_line(tmp_path: 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys, time\n"
@@ -202,7 +203,7 @@ def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
         assert parent.stdout is not None
         pid = int(parent.stdout.readline())
         parent.kill()
-    until(lambda: not alive(pid), 20)
+    until(lambda: not alive(pid))
 
 
 @pytest.mark.slow
@@ -219,7 +220,7 @@ def test_mock_receiver_rejects_requests_with_ambiguous_http_framing(tmp_path: Pa
     async def send_raw(port: int, data: bytes) -> int:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(data)
-        line = await asyncio.wait_for(reader.readline(), 5)
+        line = await asyncio.wait_for(reader.readline(), DEADLINE_S)
         writer.close()
         return int(line.split()[1])
 

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.engine_support import DEADLINE_S, loopback_policy, running_worker, settings, until
+from tests.support.engine_support import loopback_policy, running_worker, settings
+from tests.support.waiting import NEVER_S, until_async
 
 from redrive import Context, Event, Redrive
 from redrive.app import JobSpec
@@ -43,7 +44,7 @@ class Customers:
         for _ in range(count):
             expected = self.answered["healthy"] + 1
             await asyncio.to_thread(self.publish, "healthy")
-            await until(lambda expected=expected: self.answered["healthy"] == expected)  # type: ignore[misc]
+            await until_async(lambda expected=expected: self.answered["healthy"] == expected)  # type: ignore[misc]
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
@@ -96,7 +97,7 @@ def blocking_jobs(app: Redrive) -> Iterator[list[int]]:
     @app.handler("block")
     def block(context: Context, payload: int) -> None:
         started.append(payload)
-        release.wait(DEADLINE_S)
+        release.wait(NEVER_S)
 
     try:
         yield started
@@ -115,11 +116,11 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
             with blocking_jobs(customers.app) as started:
                 customers.app.worker_settings = WorkerSettings(poll_s=600, drain_s=0)
                 async with working(customers):
-                    await until(lambda: customers.held.total() == 150)
+                    await until_async(lambda: customers.held.total() == 150)
                     await customers.deliver_healthy()
                     jobs = [JobSpec("block", n, key=n) for n in range(3 * SYNC_HANDLER_SLOTS)]
                     await asyncio.to_thread(customers.app.enqueue_many, jobs)
-                    await until(lambda: len(started) == SYNC_HANDLER_SLOTS)
+                    await until_async(lambda: len(started) == SYNC_HANDLER_SLOTS)
                     await customers.deliver_healthy()
                     assert (
                         customers.app.operations.status().dispositions["leased"].count <= 150 + SYNC_HANDLER_SLOTS + 3
@@ -131,6 +132,7 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("webhook-slots")
 def test_concurrent_requests_to_one_hanging_destination_are_capped_at_the_workers_job_concurrency(url: str) -> None:
     async def main() -> None:
@@ -138,11 +140,11 @@ def test_concurrent_requests_to_one_hanging_destination_are_capped_at_the_worker
             customers.add("hang")
             customers.publish("hang", 100)
             async with working(customers):
-                await until(lambda: customers.held["hang"] >= SYNC_HANDLER_SLOTS)
+                await until_async(lambda: customers.held["hang"] >= SYNC_HANDLER_SLOTS)
                 await customers.deliver_healthy()
                 assert customers.held["hang"] == SYNC_HANDLER_SLOTS
                 customers.release.set()
-                await until(lambda: customers.answered["hang"] == 100)
+                await until_async(lambda: customers.answered["hang"] == 100)
 
     asyncio.run(main())
 
@@ -159,7 +161,7 @@ def test_hanging_destinations_with_backlogs_leave_worker_capacity_for_a_healthy_
                 customers.publish(f"hang{number}", 20, body)
             slots_each = 1 if body == 1 else 2
             async with working(customers):
-                await until(lambda: customers.held.total() * slots_each >= 64)
+                await until_async(lambda: customers.held.total() * slots_each >= 64)
                 await customers.deliver_healthy(10)
                 assert customers.held.total() * slots_each < 128
 
@@ -175,16 +177,17 @@ def test_one_tenant_with_many_hanging_destinations_leaves_slots_for_others(url: 
                 customers.add(f"hang{number}", tenant="large")
             customers.publish("large")
             async with working(customers):
-                await until(lambda: customers.held.total() >= 40)
+                await until_async(lambda: customers.held.total() >= 40)
                 await customers.deliver_healthy()
                 assert customers.held.total() == 40
                 customers.release.set()
-                await until(lambda: customers.answered.total() == 70 + 3)
+                await until_async(lambda: customers.answered.total() == 70 + 3)
 
     asyncio.run(main())
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_explicit_worker_concurrency_setting_also_limits_concurrent_requests_to_hanging_destinations(
     tmp_path: Path,
 ) -> None:
@@ -194,7 +197,7 @@ def test_explicit_worker_concurrency_setting_also_limits_concurrent_requests_to_
                 customers.add(f"hang{number}")
                 customers.publish(f"hang{number}", 10)
             async with working(customers):
-                await until(lambda: customers.held.total() >= 10)
+                await until_async(lambda: customers.held.total() >= 10)
                 await customers.deliver_healthy()  # in the spare slots
                 assert customers.held.total() == 10
 

@@ -13,13 +13,14 @@ import psycopg
 import pytest
 from starlette.testclient import TestClient
 from tests.support.api_rig import ApiUser
-from tests.support.cli_rig import call, ok, run, until
+from tests.support.cli_rig import call, ok, run
 from tests.support.console_forms import form
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
 from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import add_internal, concurrently
 from tests.support.engine_support import SECRET
+from tests.support.waiting import until
 
 from redrive import AddressPolicy, Conflict, DestinationSettings, InvalidInput, Redrive
 from redrive.api import Api
@@ -185,6 +186,7 @@ def test_advised_commands_remove_a_service_whose_jobs_named_no_destination(saas,
     assert findings(cli, "[services]") == []
 
 
+@pytest.mark.critical
 @on_postgres
 def test_concurrent_starts_apply_the_file_once(saas, cli):
     def start():

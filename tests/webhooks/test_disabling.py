@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 from tests.support.duties import hurry_duties
 from tests.support.engine_support import (
-    DEADLINE_S,
     ManualClock,
     ReceivedRequest,
     Receiver,
@@ -26,9 +25,9 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
 from tests.support.fleet_support import execute
+from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.wording import mentions
 
 from redrive import Context, Policy, Redrive, Retry
@@ -279,8 +278,8 @@ def test_successful_probe_reenables_a_disabled_destination(url: str) -> None:
 
         async def run_probe(count: int) -> None:
             async with running_worker(app):
-                await until(lambda: len(receiver.got) >= before + count)  # once one is through, the others follow
-                await until(lambda: app.destinations.get("a").probe_seq is None)
+                await until_async(lambda: len(receiver.got) >= before + count)  # once one is through, the others follow
+                await until_async(lambda: app.destinations.get("a").probe_seq is None)
 
         force_probe(app, url)
         asyncio.run(run_probe(1))
@@ -325,7 +324,7 @@ def test_destination_is_disabled_when_its_circuit_breaker_stays_open_too_long(ur
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: "reopened" in history(app, gate))
+                await until_async(lambda: "reopened" in history(app, gate))
 
         asyncio.run(main())
         run_disabling(app, after_us=3_600_000_000)
@@ -391,6 +390,7 @@ class Crashed(RedriveError):
     code = "crashed"
 
 
+@pytest.mark.critical
 @pytest.mark.promise("disabled-told-once")
 def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
     """The event is out, and that it is out was never written."""
@@ -453,6 +453,7 @@ def test_disabled_destination_is_probed_even_if_publishing_the_disabled_event_fa
         assert history(app, Gate(GateKind.DESTINATION, destination.destination_id)) == ["disabled", "probed"]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("disabled-told-once")
 @pytest.mark.full_except("sqlite")
 def test_disabled_event_is_published_each_time_but_not_to_the_disabled_destination(url: str) -> None:
@@ -521,10 +522,10 @@ def test_probe_in_flight_does_not_undo_a_manual_disable(url: str) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(probe_arrived.is_set)
+                await until_async(probe_arrived.is_set)
                 await asyncio.to_thread(app.destinations.disable, "a", reason="never call them", actor="ada")
                 may_respond.set()
-                await until(lambda: show_delivery(app, probe_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, probe_id).disposition == "delivered")
 
         asyncio.run(main())
         destination = app.destinations.get("a")
@@ -548,7 +549,9 @@ def test_enabling_a_destination_resets_its_breaker(url: str) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: "opened" in history(app, Gate(GateKind.DESTINATION, destination.destination_id)))
+                await until_async(
+                    lambda: "opened" in history(app, Gate(GateKind.DESTINATION, destination.destination_id))
+                )
 
         asyncio.run(main())
         app.destinations.disable("a", reason="maintenance")
@@ -604,11 +607,11 @@ def test_worker_reports_a_disabled_destination_and_reenables_it_once_it_recovers
         async def main() -> None:
             async with running_worker(app):
                 app.publish("order.paid", {}, event_id=1)
-                await until(lambda: len(receiver.to("/ops")) == 1)
+                await until_async(lambda: len(receiver.to("/ops")) == 1)
                 held = [app.publish("order.paid", {}, event_id=n).deliveries[0] for n in range(2, 6)]
                 assert all(show_delivery(app, delivery_id).hold for delivery_id in held)
                 recovered.set()
-                await until(
+                await until_async(
                     lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in held)
                 )
 
@@ -637,7 +640,7 @@ def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkey
             async with running_worker(app):
                 for n in range(6):
                     app.publish("order.paid", {"n": n}, event_id=n)
-                await until(lambda: receiver.to("/ops"))
+                await until_async(lambda: receiver.to("/ops"))
 
         asyncio.run(main())
         (notification,) = receiver.to("/ops")

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import standardwebhooks
 from tests.support.services.needs import required
+from tests.support.waiting import DEADLINE_S
 
 from redrive.webhooks.signing import SignatureInvalid, Signer, generate_keypair, generate_secret, verify
 
@@ -57,7 +58,7 @@ def test_standard_webhooks_libraries_verify_symmetric_and_asymmetric_signatures(
         input=json.dumps(script_input),
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=DEADLINE_S,
         check=False,
     )
     assert (process.stdout, process.returncode) == ("verified\n", 0), process.stderr

@@ -203,6 +203,8 @@ with Redrive(os.environ["REDRIVE_LEDGER"]) as app:
 """
 
 
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.parametrize("backend", ["sqlite", "postgres"])
 def test_upgrade_derives_private_types_and_binds_older_producers(backend, request, tmp_path):
     url = request.getfixturevalue("database") if backend == "postgres" else f"sqlite:///{tmp_path}/old.db"

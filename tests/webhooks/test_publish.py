@@ -25,8 +25,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import UNIQUE, Conflict, InvalidInput
 from redrive.errors import ForbiddenAddress, NotFound, PayloadInvalid, PayloadTooLarge
@@ -208,8 +208,8 @@ def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_at
         async def main() -> None:
             async with running_worker(app):
                 # The start's repair is over; now only the registry says so.
-                await until(lambda: app.operations.status().workers)
-                await until(lambda: show_delivery(app, first_id).disposition == "delivered")
+                await until_async(lambda: app.operations.status().workers)
+                await until_async(lambda: show_delivery(app, first_id).disposition == "delivered")
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE destination SET enabled = 0")
                     conn.execute("UPDATE ledger SET registry = registry + 1")
@@ -218,8 +218,8 @@ def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_at
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")
                     conn.commit()
-                await until(lambda: show_delivery(app, second_id).fence == 1)
-                await until(lambda: show_delivery(app, second_id).hold == "destination_disabled")
+                await until_async(lambda: show_delivery(app, second_id).fence == 1)
+                await until_async(lambda: show_delivery(app, second_id).hold == "destination_disabled")
                 view = show_delivery(app, second_id)
                 assert (view.disposition, view.attempt, view.deferrals) == ("waiting", 0, 1)
 
@@ -245,11 +245,11 @@ def test_event_published_right_after_reenabling_a_destination_is_delivered_despi
                         held = app.publish("order.paid", 1, event_id=("held", turn)).deliveries[0]
                         conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")
                         conn.commit()
-                    await until(lambda held=held: show_delivery(app, held).deferrals == 1)  # type: ignore[misc]
+                    await until_async(lambda held=held: show_delivery(app, held).deferrals == 1)  # type: ignore[misc]
                     await asyncio.to_thread(app.destinations.enable, "a")
                     fresh = app.publish("order.paid", 1, event_id=("fresh", turn)).deliveries[0]
                     for delivery_id in (held, fresh):
-                        await until(
+                        await until_async(
                             lambda delivery_id=delivery_id: show_delivery(app, delivery_id).disposition == "delivered"
                         )  # type: ignore[misc]
 
@@ -328,7 +328,7 @@ def test_held_delivery_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: dead_letters(app))
+                await until_async(lambda: dead_letters(app))
 
         asyncio.run(main())
         (dead_letter,) = dead_letters(app)

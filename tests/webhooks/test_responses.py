@@ -29,8 +29,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import Policy
 from redrive.domain.policy import OnUnknown
@@ -246,7 +246,7 @@ def test_retry_after_may_be_a_date(tmp_path: Path) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: attempts(app, delivery_id))
+                await until_async(lambda: attempts(app, delivery_id))
 
         asyncio.run(main())
         wait = show_delivery(app, delivery_id).available_at - attempts(app, delivery_id)[0].ended_at
@@ -284,7 +284,7 @@ def test_huge_retry_after_is_capped_and_dead_letters_past_max_age(tmp_path: Path
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(2,)])
+                await until_async(lambda: query(app, "SELECT count(*) FROM attempt") == [(2,)])
 
         asyncio.run(main())
         (dead_letter,) = dead_letters(app)
@@ -337,7 +337,7 @@ def test_incomplete_response_is_an_unknown_outcome_and_is_retried(tmp_path: Path
         app.destinations.add("a", unsigned_settings(receiver, timeouts=SHORT_TIMEOUTS if reply is None else Timeouts()))
         delivery_id = app.publish("order.paid", {"n": 1}, event_id=1).deliveries[0]
         app.run(burst=True)
-        asyncio.run(until(lambda: receiver.got))
+        asyncio.run(until_async(lambda: receiver.got))
         app.destinations.update("a", unsigned_settings(receiver))
         clock.advance(1)
         app.run(burst=True)
@@ -359,7 +359,7 @@ def test_timed_out_webhook_is_dead_lettered_without_a_retry_when_unknown_is_set_
             True,
             1,
         )
-        asyncio.run(until(lambda: receiver.got))
+        asyncio.run(until_async(lambda: receiver.got))
         assert len(receiver.got) == 1
 
 
@@ -418,7 +418,7 @@ def test_webhook_with_an_unknown_outcome_waits_for_a_worker_that_has_its_confirm
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).deferrals)
+                await until_async(lambda: show_delivery(app, delivery_id).deferrals)
                 assert len(receiver.got) == 1
 
         asyncio.run(main())

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 from tests.support.cli_rig import SECRET, ok, run
-from tests.support.engine_support import Receiver, drain, rig, running_worker, settings, show_delivery, until
+from tests.support.engine_support import Receiver, drain, rig, running_worker, settings, show_delivery
+from tests.support.waiting import until_async
 
 from redrive import InvalidInput, Redrive, SigningSecret
 from redrive.domain.units import HOUR
@@ -34,7 +35,7 @@ def publish_and_assert_deferred(app: Redrive, receiver: Receiver) -> str:
 
     async def work() -> None:
         async with running_worker(app):
-            await until(lambda: show_delivery(app, delivery).last_category is not None)
+            await until_async(lambda: show_delivery(app, delivery).last_category is not None)
 
     asyncio.run(work())
     view = show_delivery(app, delivery)

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.support.waiting import DEADLINE_S
 
 from redrive.errors import InvalidInput
 from redrive.webhooks.secrets import Secret
@@ -287,4 +288,4 @@ def test_hmac_secrets_do_not_load_cryptography() -> None:
         "import sys; from redrive.webhooks.signing import Signer, generate_secret;"
         "Signer([generate_secret()]).sign('a', 1, b'x'); sys.exit('cryptography' in sys.modules)"
     )
-    assert subprocess.run([sys.executable, "-c", code], check=False, timeout=30).returncode == 0
+    assert subprocess.run([sys.executable, "-c", code], check=False, timeout=DEADLINE_S).returncode == 0

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     ReceivedRequest,
     Receiver,
     Reply,
@@ -18,8 +17,8 @@ from tests.support.engine_support import (
     make_app,
     running_worker,
     settings,
-    until,
 )
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Context, Redrive, Timeouts
 from redrive.app import JobSpec
@@ -39,7 +38,7 @@ async def send_quick_webhooks(app: Redrive, receiver: Receiver, count: int) -> N
     """Publish events for the tenant ``quick``, each after the previous one has arrived."""
     for number in range(count):
         await asyncio.to_thread(app.publish, "order.paid", number, event_id=number, tenant="quick")
-        await until(lambda number=number: len(receiver.to("/quick")) > number)  # type: ignore[misc]
+        await until_async(lambda number=number: len(receiver.to("/quick")) > number)  # type: ignore[misc]
 
 
 @pytest.mark.slow
@@ -70,9 +69,9 @@ def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(t
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: len(receiver.to("/slow")) == SLOTS)
+                await until_async(lambda: len(receiver.to("/slow")) == SLOTS)
                 await asyncio.to_thread(app.enqueue, "job", 1, key=1)
-                await until(job_ran.is_set)
+                await until_async(job_ran.is_set)
                 await send_quick_webhooks(app, receiver, 5)
                 assert len(receiver.to("/slow")) == SLOTS, "no slow request has ended, and none took a spare slot"
                 release.set()
@@ -118,9 +117,9 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: running["slow"] == SLOTS)
+                await until_async(lambda: running["slow"] == SLOTS)
                 await asyncio.to_thread(app.enqueue, name, 1, key="quick", destination="quick")
-                await until(lambda: peak["quick"])
+                await until_async(lambda: peak["quick"])
                 release.set()
 
         try:
@@ -163,10 +162,10 @@ def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_s
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: receiver.to("/slow"))
+                await until_async(lambda: receiver.to("/slow"))
                 jobs = [JobSpec("job", n, key=n, destination=f"d{n}") for n in range(3 * SLOTS)]
                 await asyncio.to_thread(app.enqueue_many, jobs)
-                await until(lambda: running == SLOTS)
+                await until_async(lambda: running == SLOTS)
                 await send_quick_webhooks(app, receiver, 3)  # each needs a claim for the spare slots
                 assert peak == SLOTS
                 release.set()

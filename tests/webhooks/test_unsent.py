@@ -28,8 +28,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.sender.request import Timeouts
@@ -141,7 +141,7 @@ def test_missing_ca_store_defers_the_webhook_without_using_an_attempt(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).deferrals >= 1)
+                await until_async(lambda: show_delivery(app, delivery_id).deferrals >= 1)
 
         asyncio.run(main())
         view = show_delivery(app, delivery_id)
@@ -193,8 +193,10 @@ def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: len(receiver.to("/fast")) == len(fast_ids) and receiver.to("/slow"))
-                await until(lambda: all(show_delivery(app, fast_id).disposition == "delivered" for fast_id in fast_ids))
+                await until_async(lambda: len(receiver.to("/fast")) == len(fast_ids) and receiver.to("/slow"))
+                await until_async(
+                    lambda: all(show_delivery(app, fast_id).disposition == "delivered" for fast_id in fast_ids)
+                )
                 assert not any(attempts(app, slow_id) for slow_id in slow_ids), "no slow request has ended"
                 receiver._over.set()
 

@@ -27,8 +27,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import Policy
 from redrive.errors import RedriveError
@@ -244,12 +244,12 @@ def test_no_secret_is_in_any_file_log_error_or_output(
         async def main() -> None:
             async with running_worker(app):
                 states = {"delivered"}
-                await until(
+                await until_async(
                     lambda: (
                         {show_delivery(app, delivery_id).disposition for delivery_id in (first_id, second_id)} & states
                     )
                 )
-                await until(
+                await until_async(
                     lambda: max(show_delivery(app, delivery_id).deferrals for delivery_id in (first_id, second_id)) >= 1
                 )
 
@@ -299,13 +299,13 @@ def test_unusable_secret_defers_without_using_an_attempt(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).deferrals >= 1)
+                await until_async(lambda: show_delivery(app, delivery_id).deferrals >= 1)
                 view = show_delivery(app, delivery_id)
                 assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
                 assert view.available_at - view.first_queued_at >= 1_000_000
                 assert receiver.connections == 0
                 monkeypatch.setenv("HOOK_SECRET", SECRET)
-                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         asyncio.run(main())
         assert [attempt.deferrals for attempt in attempts(app, delivery_id)] == [1]

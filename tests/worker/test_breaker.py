@@ -26,8 +26,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import until_async
 from tests.support.wording import mentions
 
 from redrive import Context, Permanent, Policy, Redrive, Retry
@@ -102,12 +102,12 @@ def test_jobs_completed_in_the_handlers_transaction_close_the_circuit_breaker(tm
         async def main() -> None:
             nonlocal broken
             async with running_worker(app):
-                await until(lambda: "opened" in breaker_events(app))
+                await until_async(lambda: "opened" in breaker_events(app))
                 broken = False
-                await until(
+                await until_async(
                     lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in ids)
                 )
-                await until(lambda: breaker_events(app)[-1] == "closed")
+                await until_async(lambda: breaker_events(app)[-1] == "closed")
 
         asyncio.run(main())
         event, reason = history(app)[-1]
@@ -154,14 +154,14 @@ def test_open_breaker_does_not_block_other_destinations(tmp_path: Path) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: "opened" in breaker_events(app))
-                await until(lambda: not query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
+                await until_async(lambda: "opened" in breaker_events(app))
+                await until_async(lambda: not query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
                 before = attempts_at(app, "acme")
                 later_ids = [
                     enqueued.delivery_id
                     for enqueued in app.enqueue_many([JobSpec("job", n, key=n, destination="fine") for n in range(20)])
                 ]
-                await until(
+                await until_async(
                     lambda: all(
                         show_delivery(app, delivery_id).disposition == "delivered"
                         for delivery_id in [*healthy, *later_ids]
@@ -227,13 +227,15 @@ def test_rejected_credential_opens_the_breaker_until_it_is_fixed(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: "opened" in breaker_events(app, gate))
+                await until_async(lambda: "opened" in breaker_events(app, gate))
                 first = next(delivery_id for delivery_id in ids if show_delivery(app, delivery_id).attempt)
                 reason = "rejected: Authorization from env:ACME_TOKEN"
-                await until(lambda: reason in Insight(app.ledger).why(first).text)  # unless it is the one that tries
+                await until_async(
+                    lambda: reason in Insight(app.ledger).why(first).text
+                )  # unless it is the one that tries
                 assert reason in history(app, gate)[0][1]
                 monkeypatch.setenv("ACME_TOKEN", "Bearer new")
-                await until(
+                await until_async(
                     lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in ids)
                 )
 

@@ -13,7 +13,6 @@ from typing import Any
 import psycopg
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     ONCE,
     assert_verified,
     attempt_outcomes,
@@ -22,9 +21,9 @@ from tests.support.engine_support import (
     make_app,
     running_worker,
     show_delivery,
-    until,
 )
 from tests.support.fleet_support import make_fleet_app, register_handler
+from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Redrive
@@ -46,9 +45,9 @@ def reaping(url: str, clock: LeaseClock) -> Iterator[None]:
 
     async def main(app: Redrive) -> None:
         async with running_worker(app):
-            await until(app.operations.workers)
+            await until_async(app.operations.workers)
             started.set()
-            await until(stop.is_set)
+            await until_async(stop.is_set)
 
     def work() -> None:
         with make_fleet_app(url, init=False, worker=SHORT, clock=clock) as app:
@@ -123,6 +122,7 @@ def test_heartbeat_extends_new_leases_while_the_event_loop_is_blocked_right_afte
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")
@@ -150,7 +150,7 @@ def test_job_runs_once_even_if_claiming_it_waited_on_a_database_lock_for_longer_
                 waiting = asyncio.create_task(claim(*arguments, **options))
                 await asyncio.sleep(0)
                 if not url.startswith("sqlite:"):
-                    await until(lambda: conn.execute(BLOCKED_SESSIONS).fetchall())
+                    await until_async(lambda: conn.execute(BLOCKED_SESSIONS).fetchall())
                 clock.advance(LONG_S)
             claimed = await waiting
             late_leases.extend(claimed.leases)
@@ -193,9 +193,9 @@ def test_job_uses_no_attempt_if_its_lease_cannot_be_extended_before_the_handler_
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, enqueued.delivery_id).deferrals)
+                await until_async(lambda: show_delivery(app, enqueued.delivery_id).deferrals)
                 ledger.refuse.clear()
-                await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
+                await until_async(lambda: attempt_outcomes(app, enqueued.delivery_id))
 
         asyncio.run(main())
         assert payloads == [1]

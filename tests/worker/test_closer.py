@@ -7,6 +7,7 @@ import logging
 from typing import Any
 
 import pytest
+from tests.support.waiting import DEADLINE_S
 from tests.support.wording import mentions
 
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
@@ -50,7 +51,7 @@ def test_outcomes_are_batched_while_the_previous_write_is_in_flight() -> None:
         assert closer.backlog == 8, "none of them is durable"
         ledger.commits.put_nowait(None)
         ledger.commits.put_nowait(None)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await closer.wait_until_empty()
         assert ledger.batches == [[0], [1, 2, 3, 4, 5, 6, 7]]
         assert (closer.backlog, closer.closed) == (0, 8)
@@ -74,7 +75,7 @@ def logged_messages(closings: list[AttemptCompletion], caplog: pytest.LogCapture
         for entry in closings:
             closer.add(entry)
         running = asyncio.create_task(closer.run())
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await closer.wait_until_empty()
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
@@ -130,7 +131,7 @@ def test_outcome_writer_retries_with_jittered_backoff(monkeypatch: pytest.Monkey
         closer = OutcomeWriter(ledger, 1, lambda: None, lambda: random)
         running = asyncio.create_task(closer.run())
         closer.add(closing(1))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await enough.wait()
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
@@ -169,7 +170,7 @@ def test_outcome_is_discarded_only_on_evidence_against_its_row(error, stored):
         closer.add(closing(1))
         closer.add(closing(2))
         running = asyncio.create_task(closer.run())
-        await asyncio.wait_for(closer.wait_until_empty(), 10)
+        await asyncio.wait_for(closer.wait_until_empty(), DEADLINE_S)
         running.cancel()
 
     asyncio.run(main())

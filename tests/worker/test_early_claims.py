@@ -10,16 +10,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from tests.support.engine_support import (
-    DEADLINE_S,
-    assert_verified,
-    drain,
-    enqueue_jobs,
-    running_worker,
-    until,
-)
+from tests.support.engine_support import assert_verified, drain, enqueue_jobs, running_worker
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S, until_async
 from tests.worker.deliveries import count_deliveries
 
 from redrive import Context, Redrive, WorkerSettings
@@ -69,9 +63,9 @@ class Backlog:
     async def fill_slots_and_finish(self) -> None:
         self.may_respond.set()
         async with running_worker(self.app):
-            await until(lambda: len(self.started) >= SLOTS)
+            await until_async(lambda: len(self.started) >= SLOTS)
             self.may_finish.set()
-            await until(lambda: len(self.started) >= JOB_COUNT)
+            await until_async(lambda: len(self.started) >= JOB_COUNT)
 
     def assert_ran_once(self, count: int) -> None:
         """Check that ``count`` jobs ran, after an early claim, and that no other job is leased or lost an attempt."""
@@ -102,9 +96,9 @@ def test_shutdown_returns_the_jobs_of_an_early_claim(app: Redrive, drains: list[
 
     async def main() -> None:
         async with running_worker(app) as stop:
-            await until(lambda: backlog.unfinished == SLOTS and len(backlog.started) == SMALL_CLAIM)
+            await until_async(lambda: backlog.unfinished == SLOTS and len(backlog.started) == SMALL_CLAIM)
             stop.set()
-            await until(lambda: drains)
+            await until_async(lambda: drains)
             backlog.may_respond.set()
             backlog.may_finish.set()
 
@@ -138,6 +132,7 @@ def test_lost_response_to_an_early_claim_neither_exceeds_the_slots_nor_costs_an_
         assert backlog.peak == SLOTS
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize("prefetch", [False, True])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(1, 6))])
 def test_every_job_runs_once_despite_random_durations_and_failed_claims(

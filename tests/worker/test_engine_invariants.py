@@ -25,10 +25,10 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
 from tests.support.fleet_support import burst
 from tests.support.virtual_time import EPOCH_US, open_app, run, virtual_time
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import LeaseClock, record_calls
 
 from redrive import Context, Permanent, Policy, Retry, Unknown
@@ -76,11 +76,11 @@ def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path, c
 
         async def main() -> None:
             async with running_worker(app), running_worker(other_app):
-                await until(lambda: ledger.refused.get("close_attempts"))
+                await until_async(lambda: ledger.refused.get("close_attempts"))
                 await clock.wait(4 * SHORT.lease_s)
                 assert show_delivery(app, delivery_id).disposition == "leased"
                 del ledger.refuse["close_attempts"]
-                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]
@@ -104,11 +104,11 @@ def test_worker_keeps_its_jobs_leased_and_records_their_outcomes_once_the_databa
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: ledger.refused.get("close_attempts"))
+                await until_async(lambda: ledger.refused.get("close_attempts"))
                 await clock.wait(3 * SHORT.lease_s)
                 assert show_delivery(app, delivery_id).disposition == "leased"
                 ledger.refuse.clear()
-                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]
@@ -134,7 +134,7 @@ def test_outcome_writer_lists_outcomes_as_pending_until_they_commit() -> None:
         assert [pending.key for pending in closer.pending_leases()] == [(7, 3, 0)]
         assert not caught_up.done()
         ledger.commit.set()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await caught_up
         assert closer.pending_leases() == []
         running.cancel()
@@ -159,7 +159,7 @@ def test_crash_of_the_outcome_writer_stops_the_worker_with_its_error(
         app.enqueue("job", key=1)
 
         async def main() -> None:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(DEADLINE_S):
                 await app.work()
 
         with pytest.raises(ZeroDivisionError):
@@ -185,14 +185,14 @@ def test_cancelled_worker_releases_leases_it_just_claimed(tmp_path: Path, monkey
         async def slow(self: Worker, *args: Any) -> list[Lease]:
             leases = await receive(self, *args)
             granted.set()
-            await until(lambda: self.is_stopping)
+            await until_async(lambda: self.is_stopping)
             return leases
 
         monkeypatch.setattr(Worker, "_receive", slow)
 
         async def main() -> None:
             task = asyncio.create_task(app.work())
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(DEADLINE_S):
                 await granted.wait()
                 task.cancel()
                 with pytest.raises(asyncio.CancelledError):
@@ -212,13 +212,13 @@ def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path, 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             started.set()
-            await until(lambda: drains)
+            await until_async(lambda: drains)
 
         delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
             task = asyncio.create_task(app.work())
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(DEADLINE_S):
                 await started.wait()
                 later = app.enqueue("job", key=2).delivery_id
                 task.cancel()
@@ -288,7 +288,7 @@ def test_webhook_retry_is_postponed_without_calling_the_confirm_callback_if_its_
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).deferrals)
+                await until_async(lambda: show_delivery(app, delivery_id).deferrals)
 
         asyncio.run(main())
         assert confirm_calls == []
@@ -319,7 +319,7 @@ def test_webhook_uses_an_attempt_if_its_secret_becomes_unavailable_after_the_con
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
+                await until_async(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
 
         asyncio.run(main())
         assert confirm_calls == [2]
@@ -332,7 +332,7 @@ def test_webhook_still_connecting_at_shutdown_uses_no_attempt(tmp_path: Path, mo
 
     async def hanging_send(self: Any, request: Any) -> Any:
         connecting.set()
-        await asyncio.sleep(60)
+        await asyncio.sleep(NEVER_S)
 
     monkeypatch.setattr("redrive.webhooks.sender.Sender.send", hanging_send)
     with rig(tmp_path) as (app, receiver):
@@ -362,7 +362,7 @@ def test_confirm_callback_that_checks_for_side_effects_is_subject_to_the_handler
         return True
 
     async def asynchronous(context: Context, payload: Any) -> bool:
-        await asyncio.sleep(60)
+        await asyncio.sleep(NEVER_S)
         return True
 
     with make_app(tmp_path) as app:
@@ -381,7 +381,7 @@ def test_confirm_callback_that_checks_for_side_effects_is_subject_to_the_handler
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, delivery_id) == [("unknown", "handler_error"), ("retryable", "confirm_failed")]
@@ -394,7 +394,7 @@ def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path
 
         @app.confirm("ask")
         async def ask(sent: UnconfirmedDelivery) -> bool | None:
-            await asyncio.sleep(60)
+            await asyncio.sleep(NEVER_S)
             return True
 
         destination = settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=())
@@ -424,7 +424,7 @@ def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_remo
         @old.handler("job", policy=policy, unknown="confirm", confirm=lambda context, payload: True)
         async def first(context: Context, payload: Any) -> None:
             stop.set()
-            await until(lambda: drains)  # so that this worker does not claim the retry
+            await until_async(lambda: drains)  # so that this worker does not claim the retry
             raise Unknown
 
         @new.handler("job", policy=policy)
@@ -447,7 +447,7 @@ def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_remo
 
         async def deferred() -> None:
             async with running_worker(new):
-                await until(
+                await until_async(
                     lambda: (
                         show_delivery(new, delivery_id).deferrals
                         or show_delivery(new, delivery_id).disposition == "delivered"
@@ -524,7 +524,7 @@ def test_closing_the_thread_pool_does_not_hang_when_its_queue_empties_concurrent
     threads._queue = Emptied()
     closing_thread = threading.Thread(target=threads.close, daemon=True)
     closing_thread.start()
-    closing_thread.join(5)
+    closing_thread.join(DEADLINE_S)
     assert not closing_thread.is_alive()
 
 
@@ -552,16 +552,16 @@ def test_outcome_is_still_recorded_after_the_database_was_locked_for_longer_than
 
         async def main() -> None:
             async with running_worker(app):
-                await until(running.is_set)
+                await until_async(running.is_set)
                 lock_holder = sqlite3.connect(app.ledger.path, isolation_level=None)
                 lock_holder.execute("BEGIN IMMEDIATE")
                 locked.set()
-                await until(lambda: "close_attempts" in ledger.calls)
+                await until_async(lambda: "close_attempts" in ledger.calls)
                 clock.advance(3 * SHORT.lease_s)
-                await until(lambda: reaps)  # the reaper has seen the expired lease
+                await until_async(lambda: reaps)  # the reaper has seen the expired lease
                 lock_holder.execute("COMMIT")
                 lock_holder.close()
-                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]

@@ -29,8 +29,8 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
+from tests.support.waiting import NEVER_S, until_async
 
 from redrive import Conflict, Context, Redrive, Retry
 from redrive.domain.outcome import INTERRUPTED, Category, Outcome, OutcomeKind
@@ -101,14 +101,14 @@ def test_nothing_is_sent_while_the_attempt_cannot_be_written(tmp_path: Path, err
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: ledger.refused.get("claim", 0) >= 3)
+                await until_async(lambda: ledger.refused.get("claim", 0) >= 3)
                 assert receiver.connections == 0
                 assert (show_delivery(app, delivery_id).disposition, show_delivery(app, delivery_id).attempt) == (
                     "waiting",
                     0,
                 )
                 del ledger.refuse["claim"]
-                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         asyncio.run(main())
         assert len(receiver.got) == 1
@@ -133,7 +133,7 @@ def test_retry_budget_is_shared_across_worker_restarts(tmp_path: Path) -> None:
         async def main() -> None:
             before = len(attempt_numbers)
             async with running_worker(app):
-                await until(lambda: len(attempt_numbers) > before or dead_letters(app))
+                await until_async(lambda: len(attempt_numbers) > before or dead_letters(app))
 
         app.handler("job", policy=FAST)(job)
         asyncio.run(main())
@@ -143,7 +143,9 @@ def test_retry_budget_is_shared_across_worker_restarts(tmp_path: Path) -> None:
         delivery_id = app.enqueue("job", key=1).delivery_id
     for _ in range(FAST.max_attempts + 2):
         # One slot: what is in flight when the deploy ends is all that it ever charged.
-        with make_app(tmp_path, init=False, worker=WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=60)) as app:
+        with make_app(
+            tmp_path, init=False, worker=WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=NEVER_S)
+        ) as app:
             deploy(app)
     assert attempt_numbers == [1, 2, 3]
     with make_app(tmp_path, init=False) as app:

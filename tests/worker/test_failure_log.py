@@ -18,8 +18,8 @@ from tests.support.engine_support import (
     loopback_policy,
     make_app,
     running_worker,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import DestinationSettings, Permanent, Policy, Redrive, Retry, Snooze, Unknown
 from redrive.errors import LedgerBusy
@@ -180,11 +180,11 @@ def test_failure_is_logged_while_the_ledger_cannot_record_it(app):
 
     async def main():
         async with running_worker(app):
-            await until(lambda: ledger.refused.get("close_attempts", 0) > 1)
+            await until_async(lambda: ledger.refused.get("close_attempts", 0) > 1)
             [line] = lines_of(job, log)
             assert contains(line, "not recorded", "ValueError")
             ledger.refuse.clear()
-            await until(lambda: "dead letter" in log.getvalue())
+            await until_async(lambda: "dead letter" in log.getvalue())
 
     asyncio.run(main())
 

@@ -27,9 +27,9 @@ from tests.support.engine_support import (
     settings,
     show_delivery,
     tamper,
-    until,
 )
 from tests.support.fleet_support import execute, make_fleet_app, register_handler
+from tests.support.waiting import until_async
 from tests.support.worker_time import LeaseClock, record_calls
 
 from redrive import Context, Policy, Redrive, Retry
@@ -62,11 +62,11 @@ def test_job_whose_retry_policy_row_is_missing_does_not_block_storing_other_outc
 
         async def main() -> None:
             async with running_worker(app):
-                await until(
+                await until_async(
                     lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in good_ids)
                 )
                 later_id = app.enqueue("good", key="more").delivery_id
-                await until(lambda: show_delivery(app, later_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, later_id).disposition == "delivered")
 
         asyncio.run(main())
         assert query(app, "SELECT count(*) FROM attempt WHERE seq = 1") == [(0,)]
@@ -93,15 +93,16 @@ def test_outcome_that_violates_a_constraint_does_not_block_others(tmp_path: Path
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: all(attempt_outcomes(app, delivery_id) for delivery_id in good_ids))
+                await until_async(lambda: all(attempt_outcomes(app, delivery_id) for delivery_id in good_ids))
                 later_id = app.enqueue("job", key="more").delivery_id
-                await until(lambda: show_delivery(app, later_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, later_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, bad.delivery_id) == [("permanent", "policy")]
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("worker-outcomes-kept")
 @pytest.mark.parametrize("error", [LedgerFull("full"), LedgerBusy("busy"), LedgerError("I/O")], ids=lambda e: e.code)
 def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
@@ -121,17 +122,17 @@ def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: ledger.refused.get("close_attempts", 0) >= 2)
+                await until_async(lambda: ledger.refused.get("close_attempts", 0) >= 2)
                 claim_count = ledger.calls.count("claim")
                 later = enqueue_jobs(app, 3)
                 pauses.clear()
-                await until(lambda: len(pauses) >= 2 or len(payloads) > 1)
+                await until_async(lambda: len(pauses) >= 2 or len(payloads) > 1)
                 assert payloads == [-1]
                 assert ledger.calls.count("claim") == claim_count
                 assert ledger.refused["close_attempts"] < 10  # it backs off
                 assert show_delivery(app, first).disposition == "leased"
                 del ledger.refuse["close_attempts"]
-                await until(
+                await until_async(
                     lambda: all(
                         show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in [first, *later]
                     )
@@ -158,9 +159,9 @@ def test_repeated_failure_to_store_outcomes_logs_one_error(tmp_path: Path, caplo
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: ledger.refused.get("close_attempts", 0) >= 4)
+                await until_async(lambda: ledger.refused.get("close_attempts", 0) >= 4)
                 del ledger.refuse["close_attempts"]
-                await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(5,)])
+                await until_async(lambda: query(app, "SELECT count(*) FROM attempt") == [(5,)])
 
         asyncio.run(main())
     error_records = [record for record in caplog.records if record.levelname == "ERROR"]
@@ -184,10 +185,10 @@ def test_a_ledger_that_fails_for_a_while_does_not_end_the_worker(tmp_path: Path,
         async def main() -> None:
             async with running_worker(app):
                 ledger.refuse[call] = LedgerBusy("busy")
-                await until(lambda: ledger.refused.get(call, 0) >= 2)
+                await until_async(lambda: ledger.refused.get(call, 0) >= 2)
                 del ledger.refuse[call]
                 delivery_id = app.enqueue("job", key=1).delivery_id
-                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         asyncio.run(main())
 
@@ -223,15 +224,15 @@ def test_outage_longer_than_a_lease_costs_running_jobs_no_attempt(tmp_path: Path
 
         async def main() -> None:
             async with running_worker(first_app), running_worker(second_app):
-                await until(lambda: len(started_ids) == 12)
+                await until_async(lambda: len(started_ids) == 12)
                 for ledger in ledgers:
                     ledger.refuse["extend_sync"] = LedgerUnavailable("away")  # whoever reaps is back first
-                await until(lambda: live_lease_count() == 0)
+                await until_async(lambda: live_lease_count() == 0)
                 for ledger in ledgers:
                     ledger.refuse.clear()
-                await until(lambda: live_lease_count() == 12)
+                await until_async(lambda: live_lease_count() == 12)
                 reap_counts = [ledger.calls.count("overdue") for ledger in ledgers]
-                await until(
+                await until_async(
                     lambda: all(
                         ledger.calls.count("overdue") > reap_count + 20
                         for ledger, reap_count in zip(ledgers, reap_counts, strict=True)
@@ -267,14 +268,14 @@ def test_worker_started_after_an_outage_does_not_expire_live_workers_leases(url:
 
         async def main() -> None:
             async with running_worker(old):
-                await until(lambda: len(started_ids) == 5)
+                await until_async(lambda: len(started_ids) == 5)
                 await asyncio.to_thread(
                     execute, url, "UPDATE {s}delivery_state SET leased_until = 1 WHERE disposition = 1"
                 )
                 async with running_worker(new):
-                    await until(lambda: ledger.calls.count("overdue") > 20)
+                    await until_async(lambda: ledger.calls.count("overdue") > 20)
                     release.set()
-                    await until(
+                    await until_async(
                         lambda: all(show_delivery(old, delivery_id).disposition == "delivered" for delivery_id in jobs)
                     )
 
@@ -307,13 +308,13 @@ def test_forward_clock_jump_does_not_expire_live_leases(url: str, clock: LeaseCl
         async def main() -> None:
             nonlocal ahead_us
             async with running_worker(app):
-                await until(lambda: started_attempts)
+                await until_async(lambda: started_attempts)
                 for _ in range(2):  # heartbeats: from then on it takes what has run out for lost
                     before = leased_until()
-                    await until(lambda before=before: leased_until() > before)
+                    await until_async(lambda before=before: leased_until() > before)
                 ahead_us = 60_000_000
                 reap_count = ledger.calls.count("overdue")
-                await until(lambda: ledger.calls.count("overdue") > reap_count + 20)
+                await until_async(lambda: ledger.calls.count("overdue") > reap_count + 20)
                 release.set()
 
         asyncio.run(main())
@@ -335,13 +336,13 @@ def test_worker_claims_nothing_while_its_heartbeats_fail(tmp_path: Path) -> None
         async def main() -> None:
             async with running_worker(app):
                 ledger.refuse["extend_sync"] = LedgerUnavailable("away")
-                await until(lambda: ledger.refused.get("extend_sync", 0) >= 2)
+                await until_async(lambda: ledger.refused.get("extend_sync", 0) >= 2)
                 claims = ledger.calls.count("claim")
                 app.enqueue("job", 1, key=1)
-                await until(lambda: ledger.refused["extend_sync"] >= 6)
+                await until_async(lambda: ledger.refused["extend_sync"] >= 6)
                 assert (ledger.calls.count("claim"), payloads) == (claims, [])
                 ledger.refuse.clear()
-                await until(lambda: payloads)
+                await until_async(lambda: payloads)
 
         asyncio.run(main())
 
@@ -374,8 +375,8 @@ def test_a_worker_waits_for_a_ledger_that_is_busy_when_it_starts(
         async def main() -> None:
             async with running_worker(app):
                 with locked(app):
-                    await until(lambda: "registration failed (2 in a row)" in caplog.text)
-                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
+                    await until_async(lambda: "registration failed (2 in a row)" in caplog.text)
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         with locked(app):
             asyncio.run(stop_during_registration(app, caplog))
@@ -388,10 +389,11 @@ def test_a_worker_waits_for_a_ledger_that_is_busy_when_it_starts(
 async def stop_during_registration(app: Redrive, caplog: pytest.LogCaptureFixture) -> None:
     """Told to stop before it could begin, a worker ends without having been one."""
     async with running_worker(app):
-        await until(lambda: "registration failed (1 in a row)" in caplog.text)
+        await until_async(lambda: "registration failed (1 in a row)" in caplog.text)
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("worker-starts-on-a-busy-ledger")
 def test_worker_starts_after_a_postgres_lock_outlasts_its_lock_timeout(
     database: str, caplog: pytest.LogCaptureFixture
@@ -404,9 +406,9 @@ def test_worker_starts_after_a_postgres_lock_outlasts_its_lock_timeout(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: "registration failed" in caplog.text)
+                await until_async(lambda: "registration failed" in caplog.text)
                 holder.rollback()
-                await until(lambda: payloads == [1])
+                await until_async(lambda: payloads == [1])
 
         asyncio.run(main())
         assert_verified(app)
@@ -441,11 +443,11 @@ def test_failed_release_of_held_deliveries_is_retried_without_blocking_other_wor
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, job_id).disposition == "delivered")
-                await until(lambda: "held deliveries failed (1 in a row): busy" in caplog.text)
+                await until_async(lambda: show_delivery(app, job_id).disposition == "delivered")
+                await until_async(lambda: "held deliveries failed (1 in a row): busy" in caplog.text)
                 assert show_delivery(app, held).hold == "destination_disabled"
                 tries_left.release()
-                await until(lambda: show_delivery(app, held).disposition == "delivered")
+                await until_async(lambda: show_delivery(app, held).disposition == "delivered")
 
         asyncio.run(main())
         assert [request.delivery for request in receiver.got] == [held]

@@ -19,7 +19,6 @@ from asgiref.sync import sync_to_async
 from flask import g
 from flask_sqlalchemy import SQLAlchemy
 from tests.support.engine_support import (
-    DEADLINE_S,
     FAST,
     ONCE,
     SECRET,
@@ -31,8 +30,8 @@ from tests.support.engine_support import (
     rig,
     running_worker,
     settings,
-    until,
 )
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Permanent, Redrive, Unknown
 from redrive.testing import Sandbox
@@ -102,6 +101,7 @@ def add_flask_middleware(app, shop):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.parametrize(
     ("kind", "setup"),
     [
@@ -263,12 +263,12 @@ def test_sync_job_that_times_out_keeps_its_session_until_it_returns(app, shop):
     def overrun(ctx, payload):
         g.name = "job"
         shop.insert(1)
-        asyncio.run(until(lambda: not ctx.holds_lease()))
+        asyncio.run(until_async(lambda: not ctx.holds_lease()))
         shop.session.commit()
 
     async def main():
         async with running_worker(app):
-            await until(lambda: shop.teardowns)
+            await until_async(lambda: shop.teardowns)
 
     enqueue_jobs(app, 1)
     asyncio.run(main())
@@ -303,7 +303,7 @@ def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkey
             asyncio.get_running_loop().set_default_executor(ScopedLoopThreads())
         await app.work(until_idle=True)
         resume.set()
-        await until(lambda: shop.teardowns)
+        await until_async(lambda: shop.teardowns)
 
     enqueue_jobs(app, 1)
     asyncio.run(main())

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.duties import hurry_duties
 from tests.support.engine_support import FAST, attempt_outcomes, running_worker
 from tests.support.mechanism_rig import new_queue
+from tests.support.waiting import NEVER_S, until, until_async
 from tests.support.worker_time import freeze_monotonic
 
 from redrive import Context, Redrive
@@ -51,7 +51,7 @@ class HangRig:
     def blocks(self, context: Context, payload: Any) -> None:
         if payload != "healthy":
             self.started.append(context.delivery_id)
-            self.release.wait(60)
+            self.release.wait(NEVER_S)
 
     def run(self, scenario: Callable[[], None]) -> None:
         """Run a worker in this thread, and ``scenario`` in another."""
@@ -230,8 +230,7 @@ def test_handler_that_blocks_the_event_loop_is_named_and_interrupted(rig: HangRi
     @rig.app.handler("bystander")
     async def bystander(context: Context, payload: Any) -> None:
         jobs.extend(rig.app.enqueue("freezes", key=key) for key in range(3))
-        while not rig.started:
-            await asyncio.sleep(0.005)
+        await until_async(lambda: rig.started)
 
     jobs = [rig.app.enqueue("bystander", key=1)]
 
@@ -315,6 +314,7 @@ def test_busy_loop_is_an_incident_only_while_it_keeps_other_work_waiting(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_isolated_job_is_sampled_and_killed(rig: HangRig, tmp_path: Path) -> None:
     @rig.app.handler("isolated", isolate=True)
     def isolated(context: Context, payload: Any) -> None:
@@ -338,6 +338,7 @@ def test_isolated_job_is_sampled_and_killed(rig: HangRig, tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_interruption_frees_locks_and_permits_until_too_many_threads_are_abandoned(rig: HangRig) -> None:
     app = rig.app
     app.worker_settings = WorkerSettings(slots=1, poll_s=0.05)

@@ -13,6 +13,8 @@ from redrive.errors import LedgerUnavailable
 from redrive.worker import heartbeat
 from redrive.worker.heartbeat import Heartbeat
 
+pytestmark = pytest.mark.critical
+
 LEASE_S = 30.0
 
 

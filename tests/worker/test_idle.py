@@ -14,10 +14,10 @@ from unittest import mock
 
 import psycopg
 import pytest
-from tests.support.cli_rig import until as wait_until
-from tests.support.engine_support import DEADLINE_S, make_app, running_worker, until
+from tests.support.engine_support import make_app, running_worker
 from tests.support.services.proxy import Proxy
 from tests.support.virtual_time import EPOCH_US, VirtualLoop, open_app, run, virtual_time
+from tests.support.waiting import until, until_async
 
 from redrive import Context, JobSpec, Permanent, Redrive
 from redrive.erasure.engine import TenantEraser
@@ -53,12 +53,6 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
         patched.setattr(time, "monotonic_ns", lambda: round(time.monotonic() * 1e9))
         patched.setattr(Heartbeat, "start", lambda self: tasks.append(asyncio.create_task(send_heartbeats(self))))
         yield virtual_loop
-
-
-def wait_in_real_time(condition: Callable[[], bool]) -> None:
-    deadline = time.perf_counter() + DEADLINE_S
-    wait_until(lambda: condition() or time.perf_counter() > deadline)
-    assert condition()
 
 
 def use_virtual_server_time(conn: psycopg.Connection[Any], loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -110,8 +104,8 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(
                 app.tenant_schedules.set("yearly", tenant="acme", handler="job", cron="@yearly")
                 app.enqueue("job", key="later", delay="1d", pool="reports")
                 delivery_id = app.enqueue("job", key=1, pool="mail").delivery_id
-                await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
-                wait_in_real_time(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
+                await until_async(lambda: app.operations.show(delivery_id).disposition == "delivered")
+                until_async(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
                 await asyncio.sleep(SETTLING_S)
                 before = proxy.executions()
                 with (
@@ -141,7 +135,7 @@ def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path, loop: V
         async def main() -> int:
             async with running_worker(app):
                 delivery_id = app.enqueue("job", key=1).delivery_id
-                await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
+                await until_async(lambda: app.operations.show(delivery_id).disposition == "delivered")
                 await asyncio.sleep(SETTLING_S)
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as observer:
                     versions = set()
@@ -182,5 +176,5 @@ def test_each_kind_of_maintenance_work_sets_its_signal(database: str) -> None:
         for signal, cause in causes.items():
             cause()
             expected.add(signal)
-            wait_until(lambda: read_signals(app.ledger) == expected)  # the ledger's time is an estimate
+            until(lambda: read_signals(app.ledger) == expected)  # the ledger's time is an estimate
         assert expected == set(WorkSignal)

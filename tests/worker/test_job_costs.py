@@ -95,6 +95,7 @@ def test_tasks_and_handlers_start_without_a_query_or_connection(database: str, p
     assert len(finished) == 4 * JOBS
 
 
+@pytest.mark.django
 @pytest.mark.parametrize("setup", ["setting", "persistent", "isolated"])
 @pytest.mark.full_except("setting")
 def test_django_jobs_cost_their_own_query_and_one_reset(

@@ -24,6 +24,7 @@ from tests.support.engine_support import (
     query,
     show_delivery,
 )
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, InvalidInput, Redrive
 from redrive.worker.jobs import LeaseLost
@@ -97,6 +98,7 @@ def close_in_handler(app: Redrive, kind: str, *, no_op: bool = False, after: Any
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("kind", CONNECTION_KINDS)
 def test_handler_writes_and_job_completion_commit_together(tmp_path: Path, kind: str) -> None:
@@ -187,16 +189,19 @@ def test_job_is_retried_if_the_handler_never_commits_its_completion(tmp_path: Pa
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("close-in-fenced")
 @pytest.mark.parametrize("kind", ["sqlite3", "Session", "AsyncConnection"])
-def test_completing_in_the_handlers_transaction_raises_after_the_lease_was_lost(tmp_path: Path, kind: str) -> None:
+def test_completing_in_the_handlers_transaction_raises_after_the_lease_was_lost(
+    tmp_path: Path, kind: str, clock: LeaseClock
+) -> None:
     """The first holder comes back after its lease was reaped and the work was done by somebody else."""
     single_slot = WorkerSettings(slots=1, lease_s=90)  # busy with the first attempt, so it cannot take the second
     # What has run out is lost for it long before the first worker's next heartbeat, which comes after 30 seconds.
     fast_reaper = WorkerSettings(reap_s=0.05, lease_s=2)
     with (
-        with_effects(tmp_path, worker=single_slot) as app,
-        make_app(tmp_path, init=False, worker=fast_reaper) as other_app,
+        with_effects(tmp_path, worker=single_slot, clock=clock) as app,
+        make_app(tmp_path, init=False, worker=fast_reaper, clock=clock) as other_app,
     ):
         lost: list[LeaseLost] = []
         inner = close_in_handler(app, kind)

@@ -21,8 +21,8 @@ from tests.support.engine_support import (
     running_worker,
     show_delivery,
     tamper,
-    until,
 )
+from tests.support.waiting import until_async
 
 from redrive import Context, InvalidInput, Policy, Redrive, Retry
 from redrive.domain.policy import JOBS
@@ -208,7 +208,7 @@ def test_job_with_an_unknown_handler_is_dead_lettered_at_max_age(tmp_path: Path)
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: dead_letters(app))
+                await until_async(lambda: dead_letters(app))
 
         asyncio.run(main())
         (dead_letter,) = dead_letters(app)
@@ -273,7 +273,7 @@ def test_payload_version_without_a_decoder_is_dead_lettered_at_max_age(tmp_path:
 
         async def main() -> None:
             async with running_worker(old):
-                await until(lambda: dead_letters(old))
+                await until_async(lambda: dead_letters(old))
 
         asyncio.run(main())
         (dead_letter,) = dead_letters(old)

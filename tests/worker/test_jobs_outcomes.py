@@ -22,8 +22,8 @@ from tests.support.engine_support import (
     query,
     running_worker,
     show_delivery,
-    until,
 )
+from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import freeze_monotonic
 
 from redrive import Context, NoOp, Permanent, Policy, Retry, Unknown
@@ -267,7 +267,7 @@ def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_p
 
     async def slow(context: Context, payload: Any) -> None:
         try:
-            await asyncio.sleep(60)
+            await asyncio.sleep(NEVER_S)
         except asyncio.CancelledError:
             cancelled.append(context.attempt)
             raise
@@ -280,7 +280,7 @@ def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_p
 def test_timeout_error_raised_by_a_handler_is_an_ordinary_failure_and_not_a_job_timeout(tmp_path: Path) -> None:
     async def times_out_internally(context: Context, payload: Any) -> None:
         async with asyncio.timeout(0.01):
-            await asyncio.sleep(60)
+            await asyncio.sleep(NEVER_S)
 
     assert outcome_of(tmp_path, times_out_internally, timeout=30) == ("dead", [("retryable", "handler_error")])
 
@@ -299,7 +299,7 @@ def test_timed_out_sync_handler_lets_the_next_job_start_while_its_own_job_stays_
         @app.handler("stuck", policy=ONCE, timeout=0.05)
         def stuck(context: Context, payload: Any) -> None:
             started.append("stuck")
-            release.wait(20)
+            release.wait(NEVER_S)
             lease_checks.append(context.holds_lease())
 
         @app.handler("next")
@@ -310,15 +310,15 @@ def test_timed_out_sync_handler_lets_the_next_job_start_while_its_own_job_stays_
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: started)
+                await until_async(lambda: started)
                 second = app.enqueue("stuck", key=2)
                 app.enqueue("next", key=1)
-                await until(lambda: "next" in started)
+                await until_async(lambda: "next" in started)
                 await asyncio.sleep(0.3)
                 assert started == ["stuck", "next"]
                 assert show_delivery(app, job.delivery_id).disposition == "leased"
                 release.set()
-                await until(
+                await until_async(
                     lambda: attempt_outcomes(app, job.delivery_id) and attempt_outcomes(app, second.delivery_id)
                 )
                 assert attempt_outcomes(app, job.delivery_id) == [("unknown", "handler_timeout")]

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from tests.support.engine_support import FAST, ONCE, attempt_outcomes, drain, make_app, rig, settings, show_delivery
+from tests.support.waiting import NEVER_S
 
 from redrive import NoOp, OnUnknown, Permanent, Policy, Retry, Unknown
 from redrive.errors import ConfigError
@@ -114,7 +115,7 @@ def test_returned_awaitable_or_future_is_awaited(tmp_path: Path, kind: str, fail
 @pytest.mark.promise("job-results", "worker-handler-timeout")
 @async_and_sync
 def test_returned_awaitable_is_subject_to_the_handler_timeout(tmp_path: Path, kind: str) -> None:
-    hanging = returning_handler(kind, lambda: asyncio.sleep(60))
+    hanging = returning_handler(kind, lambda: asyncio.sleep(NEVER_S))
     assert outcome_of(tmp_path, hanging, timeout=0.05) == ("dead", [("unknown", "handler_timeout")])
 
 

@@ -17,7 +17,6 @@ from unittest.mock import Mock
 
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     FAST,
     FaultyLedger,
     assert_verified,
@@ -32,9 +31,9 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
 from tests.support.services import python
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
@@ -104,7 +103,7 @@ def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path, clo
         @app.handler("polite", policy=FAST)
         async def polite(context: Context, payload: Any) -> None:
             polite_started.set()
-            await until(lambda: "rude" in held)
+            await until_async(lambda: "rude" in held)
             held["polite"] = context.holds_lease()
 
         @other_app.handler("elsewhere")
@@ -116,9 +115,9 @@ def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path, clo
 
         async def reap() -> None:
             async with running_worker(other_app):
-                await until(other_app.operations.workers)
+                await until_async(other_app.operations.workers)
                 started.set()
-                await until(stop.is_set)
+                await until_async(stop.is_set)
 
         thread = threading.Thread(target=asyncio.run, args=(reap(),))  # another worker would reap whatever expires
         thread.start()
@@ -151,8 +150,8 @@ def test_permanently_blocked_event_loop_lets_other_workers_take_its_leases(
         async def holds_it(context: Context, payload: Any) -> None:
             if payload == 3:
                 held.set()
-                release.wait(DEADLINE_S * 2)
-            await asyncio.sleep(60)
+                release.wait(NEVER_S)
+            await asyncio.sleep(NEVER_S)
 
         @other_app.handler("job")
         async def job(context: Context, payload: Any) -> None:
@@ -224,6 +223,7 @@ def test_handler_sees_its_lease_expire_by_the_local_clock_when_heartbeats_stop(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("stopped-worker-sends-nothing")
 def test_nothing_is_sent_under_an_expired_lease(
     tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
@@ -248,9 +248,9 @@ def test_nothing_is_sent_under_an_expired_lease(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).deferrals or receiver.got)
+                await until_async(lambda: show_delivery(app, delivery_id).deferrals or receiver.got)
                 ledger.refuse.clear()
-                await until(lambda: attempt_outcomes(app, delivery_id))
+                await until_async(lambda: attempt_outcomes(app, delivery_id))
 
         asyncio.run(main())
         assert received_counts == [0, 1]
@@ -290,13 +290,13 @@ def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drain
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             started_payloads.append(payload)
-            await until(lambda: drains)
+            await until_async(lambda: drains)
 
         enqueue_jobs(app, 10)
 
         async def main() -> None:
             async with running_worker(app) as stop:
-                await until(lambda: len(started_payloads) == 2)
+                await until_async(lambda: len(started_payloads) == 2)
                 stop.set()
 
         asyncio.run(main())
@@ -317,15 +317,19 @@ def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Pat
         @app.handler("job")
         def job(context: Context, payload: Any) -> None:
             started_payloads.append(payload)
-            release.wait(20)
+            release.wait(NEVER_S)
 
         enqueue_jobs(app, 5)
 
         async def main() -> None:
             async with running_worker(app) as stop:
-                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads)
+                await until_async(
+                    lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads
+                )
                 stop.set()
-                await until(lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 0") == [(4,)])
+                await until_async(
+                    lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 0") == [(4,)]
+                )
                 release.set()
 
         asyncio.run(main())
@@ -343,6 +347,7 @@ def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Pat
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("pause-in-force-at-once")
 def test_pause_requeues_sync_jobs_that_were_claimed_but_are_still_waiting_for_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -356,16 +361,20 @@ def test_pause_requeues_sync_jobs_that_were_claimed_but_are_still_waiting_for_a_
         @app.handler("job")
         def job(context: Context, payload: Any) -> None:
             started_payloads.append(payload)
-            release.wait(20)
+            release.wait(NEVER_S)
 
         enqueue_jobs(app, 5)
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads)
+                await until_async(
+                    lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads
+                )
                 app.operations.pausing.pause(tenant, reason="they asked")
                 release.set()
-                await until(lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)])
+                await until_async(
+                    lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)]
+                )
                 assert len(started_payloads) == 1
                 assert query(app, "SELECT attempt FROM delivery_state WHERE disposition = 0") == [(0,)] * 4
                 app.operations.pausing.resume(tenant, reason="they are back")
@@ -385,7 +394,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
         @app.handler("job", policy=Policy(max_attempts=1))
         def job(context: Context, payload: Any) -> None:
-            together.wait(15)  # passes only if all of them run at once
+            together.wait(DEADLINE_S)  # passes only if all of them run at once
 
         enqueue_jobs(app, slots)
         drain(app)
@@ -445,7 +454,7 @@ def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_ex
             if context.attempt > 1:
                 return
             try:
-                await asyncio.sleep(60)
+                await asyncio.sleep(NEVER_S)
             except asyncio.CancelledError:
                 cancelled.append(context.attempt)
                 raise
@@ -455,7 +464,7 @@ def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_ex
         async def main() -> None:
             async with running_worker(app) as stop:
                 # Of what is leased and has not begun, a drain says that nothing started, and gives it back.
-                await until(lambda: started_attempts)
+                await until_async(lambda: started_attempts)
                 stop.set()
 
         asyncio.run(main())
@@ -493,7 +502,7 @@ def test_stuck_thread_does_not_keep_the_process_alive_after_shutdown(tmp_path: P
             assert child.stdout is not None
             assert child.stdout.readline() == "stuck\n"
             child.terminate()
-            assert child.communicate(timeout=20)[0] == "done\n"
+            assert child.communicate(timeout=DEADLINE_S)[0] == "done\n"
             assert child.returncode == 0
         finally:
             if child.poll() is None:
@@ -513,18 +522,18 @@ def test_cancelling_the_worker_task_records_no_outcome_for_running_jobs(tmp_path
 
         def sync(context: Context, payload: Any) -> None:
             started.set()
-            release.wait(20)
+            release.wait(NEVER_S)
 
         async def asynchronous(context: Context, payload: Any) -> None:
             started.set()
-            await asyncio.sleep(60)
+            await asyncio.sleep(NEVER_S)
 
         app.handler("job", policy=FAST)(sync if kind == "sync" else asynchronous)
         enqueued = app.enqueue("job", key=1)
 
         async def main() -> None:
             task = asyncio.create_task(app.work())
-            await until(started.is_set)
+            await until_async(started.is_set)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
@@ -543,11 +552,11 @@ def test_long_drain_logs_the_attempts_that_it_waits_for(tmp_path: Path, monkeypa
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             started.append(payload)
-            await until(lambda: "waiting up to" in caplog.text)
+            await until_async(lambda: "waiting up to" in caplog.text)
 
         async def main() -> None:
             async with running_worker(app) as stop:
-                await until(lambda: len(started) == 2)
+                await until_async(lambda: len(started) == 2)
                 stop.set()
 
         enqueue_jobs(app, 2)

@@ -5,9 +5,9 @@ import threading
 from types import SimpleNamespace
 
 import pytest
-from tests.support import cli_rig
-from tests.support.engine_support import DEADLINE_S, FAST, ManualClock, attempt_outcomes, running_worker, until
-from tests.support.worker_time import freeze_monotonic, record_calls
+from tests.support.engine_support import FAST, ManualClock, attempt_outcomes, running_worker
+from tests.support.waiting import NEVER_S, until, until_async
+from tests.support.worker_time import LeaseClock, freeze_monotonic, record_calls
 
 from redrive import Redrive, WorkerSettings
 from redrive.worker import engine, leftover_threads
@@ -17,7 +17,8 @@ from redrive.worker.heartbeat import Heartbeat
 @pytest.fixture
 def leftover(url, monkeypatch):
     """Stop a worker and close its application, as a lifespan does, while a job's thread runs."""
-    monkeypatch.setattr(engine, "FINAL_FLUSH_TIMEOUT_S", 60)
+    monkeypatch.setattr(engine, "FINAL_FLUSH_TIMEOUT_S", NEVER_S)
+    LeaseClock(monkeypatch)  # for the worker's own view of its lease
     clock, process_clock = ManualClock(), freeze_monotonic(monkeypatch, leftover_threads)
     beats, contexts, release = record_calls(monkeypatch, Heartbeat, "run_once"), [], threading.Event()
     earlier_threads = set(threading.enumerate())
@@ -28,16 +29,16 @@ def leftover(url, monkeypatch):
     def outcomes_a_minute_later():
         clock.advance(60)
         beats.clear()
-        cli_rig.until(lambda: len(beats) >= 2 or not is_kept(), DEADLINE_S)
+        until(lambda: len(beats) >= 2 or not is_kept())
         asyncio.run(app.ledger.reap(10, [0.5], [("export", 1)]))
         return attempt_outcomes(app, job.delivery_id)
 
     def wait_until_released():
-        cli_rig.until(lambda: not is_kept(), DEADLINE_S)
+        until(lambda: not is_kept())
 
     async def lifespan():
         async with running_worker(app):
-            await until(lambda: contexts)
+            await until_async(lambda: contexts)
         app.close()
 
     with Redrive(url, clock=clock, worker=WorkerSettings(lease_s=2, drain_s=0)) as app:

@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     assert_verified,
     drain,
     enqueue_jobs,
@@ -24,9 +23,9 @@ from tests.support.engine_support import (
     query,
     running_worker,
     show_delivery,
-    until,
 )
 from tests.support.services import python
+from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.worker_time import record_calls
 
 from redrive import UNIQUE, Context, Policy, Redrive, Retry
@@ -94,11 +93,11 @@ def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path, mo
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: query(app, claimed_query) == [(3,)])
-                await until(lambda: len(waits_for_slot) >= 2)
+                await until_async(lambda: query(app, claimed_query) == [(3,)])
+                await until_async(lambda: len(waits_for_slot) >= 2)
                 assert query(app, claimed_query) == [(3,)]
                 release.set()
-                await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(10,)])
+                await until_async(lambda: query(app, "SELECT count(*) FROM attempt") == [(10,)])
 
         asyncio.run(main())
         assert_verified(app)
@@ -122,9 +121,9 @@ def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
+                await until_async(lambda: query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
                 fast_ids = enqueue_jobs(app, 20, "fast")
-                await until(
+                await until_async(
                     lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in fast_ids)
                 )
                 assert query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(1,)]
@@ -188,9 +187,9 @@ def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: idle_waits)
+                await until_async(lambda: idle_waits)
                 await app.enqueue_async("job", key=1)
-                await until(job_ran.is_set)
+                await until_async(job_ran.is_set)
 
         asyncio.run(main())
 
@@ -218,10 +217,10 @@ def test_job_enqueued_by_another_process_starts_before_the_next_poll(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: idle_waits)
+                await until_async(lambda: idle_waits)
                 child = await asyncio.create_subprocess_exec(sys.executable, "-c", PRODUCER, app.url, env=environ())
                 assert await child.wait() == 0
-                await until(job_ran.is_set)
+                await until_async(job_ran.is_set)
 
         asyncio.run(main())
 
@@ -230,6 +229,7 @@ def test_job_enqueued_by_another_process_starts_before_the_next_poll(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_two_workers_in_one_process_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
     runs: list[tuple[str, int]] = []
     with make_app(tmp_path) as first_app, make_app(tmp_path, init=False) as second_app:
@@ -240,7 +240,7 @@ def test_two_workers_in_one_process_share_work_and_run_each_piece_once(tmp_path:
                 async def job(context: Context, payload: Any) -> None:
                     runs.append((name, payload))
                     # Else whoever begins first may have done it all by then.
-                    await until(lambda: {by for by, _ in runs.copy()} == {"one", "two"})
+                    await until_async(lambda: {by for by, _ in runs.copy()} == {"one", "two"})
 
             register(name, app)
         enqueue_jobs(first_app, 200)
@@ -270,6 +270,7 @@ app.close()
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("duplicates-none-without-faults", "ledger-many-processes")
 def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
@@ -282,7 +283,7 @@ def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path)
         command = [sys.executable, "-c", WORKER, app.url]
         workers = [python.Popen(command, env=environ(), stdout=subprocess.PIPE, text=True) for _ in range(2)]
         try:
-            seen_by = [[int(n) for n in worker.communicate(timeout=40)[0].split()] for worker in workers]
+            seen_by = [[int(n) for n in worker.communicate(timeout=DEADLINE_S)[0].split()] for worker in workers]
         finally:
             for worker in workers:
                 if worker.poll() is None:

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 from tests.support.duties import hurry_duties
-from tests.support.engine_support import make_app, running_worker, until
+from tests.support.engine_support import make_app, running_worker
+from tests.support.waiting import until_async
 
 from redrive import Context
 from redrive.ledger.sqlite.ledger import SqliteLedger
@@ -47,8 +48,8 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: all(f"{name} failed (1 in a row): planted" in caplog.text for name in DUTIES))
+                await until_async(lambda: all(f"{name} failed (1 in a row): planted" in caplog.text for name in DUTIES))
                 broken.clear()
-                await until(lambda: all(f"{name} recovered" in caplog.text for name in DUTIES))
+                await until_async(lambda: all(f"{name} recovered" in caplog.text for name in DUTIES))
 
         asyncio.run(main())

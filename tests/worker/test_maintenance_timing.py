@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from tests.support.virtual_time import VirtualLoop, run
+from tests.support.waiting import DEADLINE_S
 from tests.support.wording import mentions
 
 from redrive.domain.ports import ReapResult
@@ -168,7 +169,7 @@ def test_shutdown_signals_a_threaded_maintenance_task_to_stop_and_waits_for_it()
 
     def job(stop: threading.Event) -> None:
         started.set()
-        assert stop.wait(30)
+        assert stop.wait(DEADLINE_S)
         ended.set()
 
     async def main() -> None:

@@ -21,9 +21,9 @@ from tests.support.engine_support import (
     running_worker,
     settings,
     show_delivery,
-    until,
 )
 from tests.support.services.threads import TOO_LARGE
+from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive, Unknown
@@ -42,7 +42,7 @@ def block_thread_creation() -> None:
 
 async def wait_for_deferral(app: Redrive) -> None:
     """Wait until a delivery was given back, or charged instead."""
-    await until(lambda: query(app, "SELECT 1 FROM delivery_state WHERE deferrals OR disposition = 4"))
+    await until_async(lambda: query(app, "SELECT 1 FROM delivery_state WHERE deferrals OR disposition = 4"))
 
 
 @pytest.mark.promise("deferred-own-fault")
@@ -53,7 +53,7 @@ def test_webhook_uses_no_attempt_when_its_destination_cannot_be_loaded(tmp_path:
 
         async def main() -> str:
             async with running_worker(app):
-                await until(lambda: "claim" in ledger.calls)
+                await until_async(lambda: "claim" in ledger.calls)
                 ledger.refuse["read"] = LedgerUnavailable("no connection to spare")
                 delivery_id = (await app.publish_async("order.paid", {}, event_id=1)).deliveries[0]
                 await wait_for_deferral(app)
@@ -137,14 +137,14 @@ def test_job_waits_for_an_existing_thread_when_none_can_be_started(tmp_path: Pat
         @app.handler("job", policy=FAST, decoders={1: decode})
         def job(context: Context, payload: Any) -> None:
             started.set()
-            assert release.wait(10)
+            assert release.wait(NEVER_S)
 
         async def main() -> str:
             async with running_worker(app):
                 await app.enqueue_async("job", key=1)
-                await until(started.is_set)
+                await until_async(started.is_set)
                 delivery_id = (await app.enqueue_async("job", key=2)).delivery_id
-                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 1)
+                await until_async(lambda: len(attempt_outcomes(app, delivery_id)) == 1)
                 return delivery_id
 
         delivery_id = asyncio.run(main())
@@ -209,7 +209,7 @@ def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_use
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
+                await until_async(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
                 assert (
                     show_delivery(app, delivery_id).disposition,
                     show_delivery(app, delivery_id).attempt,
@@ -217,7 +217,7 @@ def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_use
                 ) == ("waiting", 1, [1])
                 assert not show_delivery(app, delivery_id).ambiguous
                 app.operations.pausing.resume(gate, reason="it is well")
-                await until(
+                await until_async(
                     lambda: (
                         show_delivery(app, delivery_id).disposition != "waiting"
                         and len(attempt_outcomes(app, delivery_id)) == 3
@@ -246,7 +246,7 @@ def test_confirm_callback_result_of_no_side_effect_is_recorded_even_if_the_lease
 
         async def confirm(context: Context, payload: Any) -> bool:
             ledger.refuse["extend_sync"] = LedgerUnavailable("cut off")
-            await until(lambda: not context.holds_lease())
+            await until_async(lambda: not context.holds_lease())
             return False
 
         @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=confirm)
@@ -257,7 +257,7 @@ def test_confirm_callback_result_of_no_side_effect_is_recorded_even_if_the_lease
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
+                await until_async(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
         assert attempt_outcomes(app, delivery_id) == [("unknown", "handler_error"), ("retryable", "own_fault")]

@@ -6,7 +6,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from tests.support.engine_support import DEADLINE_S, make_app, running_worker, until
+from tests.support.engine_support import make_app, running_worker
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Context, Permanent
 from redrive.app import JobSpec
@@ -43,9 +44,9 @@ def test_new_work_ends_the_pause_of_a_failing_backlog(tmp_path: Path, monkeypatc
 
         async def main() -> None:
             async with running_worker(app):
-                await until(lambda: pauses)
+                await until_async(lambda: pauses)
                 await app.enqueue_async("call", None, key="second", tenant="healthy")
-                await until(lambda: tenants.count("healthy") == 2)
+                await until_async(lambda: tenants.count("healthy") == 2)
 
         asyncio.run(main())
     assert tenants.count("failing") < BACKLOG

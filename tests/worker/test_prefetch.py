@@ -22,10 +22,10 @@ from tests.support.engine_support import (
     rig,
     running_worker,
     settings,
-    until,
 )
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import LeaseClock, record_calls
 from tests.worker.deliveries import count_deliveries
 
@@ -70,12 +70,14 @@ class Backlog:
 
     async def stall(self) -> None:
         """Wait until the slots are full, and further jobs are leased."""
-        await until(lambda: len(self.started) == QUICK_COUNT + SLOTS and self.count("attempt > 0") > len(self.started))
+        await until_async(
+            lambda: len(self.started) == QUICK_COUNT + SLOTS and self.count("attempt > 0") > len(self.started)
+        )
 
     async def finish(self) -> None:
         """Let every job finish, and check that each ran once, with its first attempt and within the slots."""
         self.release.set()
-        await until(lambda: self.count("disposition = 2 AND attempt = 1") == JOB_COUNT)
+        await until_async(lambda: self.count("disposition = 2 AND attempt = 1") == JOB_COUNT)
         assert sorted(self.started) == list(range(JOB_COUNT))
         assert self.peak <= SLOTS
 
@@ -98,7 +100,7 @@ def app(url: str) -> Iterator[Redrive]:
 
 @pytest.fixture
 def no_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(prefetch, "MAX_WAIT_S", 60.0)
+    monkeypatch.setattr(prefetch, "MAX_WAIT_S", NEVER_S)
 
 
 def test_prefetch_must_be_a_boolean() -> None:
@@ -122,7 +124,7 @@ def test_shutdown_returns_prefetched_jobs_while_running_ones_finish(app: Redrive
     async def scenario(stop: asyncio.Event) -> None:
         await backlog.stall()
         stop.set()
-        await until(lambda: backlog.count("disposition = 1") == SLOTS)
+        await until_async(lambda: backlog.count("disposition = 1") == SLOTS)
         backlog.release.set()
 
     run(app, scenario)
@@ -136,12 +138,12 @@ def test_busy_slots_return_prefetched_jobs_once(app: Redrive, monkeypatch: pytes
     backlog, waits_for_slot = Backlog(app), record_calls(monkeypatch, Worker, "_stays_full")
 
     async def scenario(stop: asyncio.Event) -> None:
-        await until(
+        await until_async(
             lambda: backlog.running == backlog.count("disposition = 1") == SLOTS and backlog.count("deferrals > 0")
         )
         waits_for_slot.clear()
         leased_count = backlog.count("fence > 0")
-        await until(lambda: len(waits_for_slot) >= 2)
+        await until_async(lambda: len(waits_for_slot) >= 2)
         assert backlog.count("fence > 0") == leased_count
         await backlog.finish()
 
@@ -161,7 +163,7 @@ def test_pause_stops_prefetched_jobs_even_if_the_event_loop_was_blocked(
             app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="incident")
             time.sleep(prefetch.MAX_WAIT_S)  # blocks the event loop, so that slots become free before the timer runs
             backlog.release.set()
-            await until(lambda: not backlog.count("disposition = 1"))
+            await until_async(lambda: not backlog.count("disposition = 1"))
 
         run(app, scenario)
         assert backlog.count("attempt > 0") == len(backlog.started) == QUICK_COUNT + SLOTS
@@ -176,7 +178,7 @@ def test_cancelled_prefetched_job_ends_as_cancelled_when_it_is_returned(app: Red
         app.operations.cancel(backlog.ids[len(backlog.started)], reason="not needed")
         assert backlog.count("cancel_requested = 1 AND disposition = 1") == 1
         stop.set()
-        await until(lambda: backlog.count("disposition = 5 AND attempt = 0"))
+        await until_async(lambda: backlog.count("disposition = 5 AND attempt = 0"))
         backlog.release.set()
 
     run(app, scenario)
@@ -189,7 +191,7 @@ def test_heartbeats_extend_prefetched_leases(tmp_path: Path, clock: LeaseClock) 
 
         async def scenario(stop: asyncio.Event) -> None:
             await backlog.stall()
-            await until(lambda: backlog.count("disposition = 2") == QUICK_COUNT)
+            await until_async(lambda: backlog.count("disposition = 2") == QUICK_COUNT)
             await clock.wait(0.6)
             assert backlog.count(f"disposition = 1 AND leased_until > {clock()}") > SLOTS
             await backlog.finish()
@@ -242,7 +244,7 @@ def test_tenant_whose_jobs_cannot_be_prefetched_gets_its_share(app: Redrive) -> 
 
 def test_webhooks_use_their_own_slots_beside_prefetched_jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOOK_SECRET", SECRET)
-    monkeypatch.setattr(prefetch, "MAX_WAIT_S", 60.0)
+    monkeypatch.setattr(prefetch, "MAX_WAIT_S", NEVER_S)
     batches, sent = record_calls(monkeypatch, Prefetcher, "add"), []
     with rig(tmp_path, worker=WorkerSettings(prefetch=True)) as (app, receiver):
         app.destinations.add("shop", settings(receiver.url(), policy=Policy(max_attempts=1)))

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 from tests.support.engine_support import (
-    DEADLINE_S,
     ONCE,
     assert_verified,
     attempt_outcomes,
@@ -17,9 +16,9 @@ from tests.support.engine_support import (
     make_app,
     query,
     running_worker,
-    until,
 )
 from tests.support.fleet_support import FAST_WORKER, POLICY, execute, make_fleet_app
+from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.worker_time import record_calls
 
 from redrive import Context, Retry
@@ -111,12 +110,12 @@ def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(
                     return claimed
 
                 ledger.claim = claim_twice  # type: ignore[method-assign]
-                await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
+                await until_async(lambda: attempt_outcomes(app, enqueued.delivery_id))
 
         @app.handler("job", policy=ONCE)
         async def job(context: Context, payload: int) -> None:
             payloads.append(payload)
-            await until(lambda: len(handled_claims) >= 2)
+            await until_async(lambda: len(handled_claims) >= 2)
 
         enqueued = app.enqueue("job", 1, key=1)
         asyncio.run(main())

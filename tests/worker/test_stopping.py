@@ -14,9 +14,10 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.support.engine_support import DEADLINE_S, environ
+from tests.support.engine_support import environ
 from tests.support.fleet_support import POLICY, execute, make_fleet_app
 from tests.support.services import python
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Redrive
 from redrive.app import JobSpec
@@ -90,6 +91,7 @@ def _expect_lines(child: subprocess.Popen[str], word: str) -> None:
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full
+@pytest.mark.alone
 def test_worker_exits_soon_after_the_shutdown_timeout_even_if_the_ledger_is_unwritable(
     url: str, tmp_path: Path
 ) -> None:
@@ -99,7 +101,7 @@ def test_worker_exits_soon_after_the_shutdown_timeout_even_if_the_ledger_is_unwr
             _expect_lines(child, "ended")
             started_at = time.monotonic()
             child.send_signal(signal.SIGTERM)
-            child.wait(DEADLINE_S * 4)
+            child.wait(DEADLINE_S * 2)
             elapsed_s = time.monotonic() - started_at
         assert elapsed_s < DRAIN_S + SOON_S
         assert child.returncode == 0
@@ -176,6 +178,7 @@ def _started(folder: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
     ],
 )
 @pytest.mark.full
+@pytest.mark.alone
 def test_handler_waiting_on_a_thread_does_not_delay_exit_past_the_shutdown_timeout(
     tmp_path: Path, work: str, command: list[str], within_s: float
 ) -> None:
@@ -186,7 +189,7 @@ def test_handler_waiting_on_a_thread_does_not_delay_exit_past_the_shutdown_timeo
             _expect_lines(child, "begun")
             started_at = time.monotonic()
             child.send_signal(signal.SIGTERM)
-            assert child.wait(DEADLINE_S * 2) == 0
+            assert child.wait(DEADLINE_S) == 0
             assert 1.0 <= time.monotonic() - started_at < 1.0 + within_s
 
 

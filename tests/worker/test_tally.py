@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.support.waiting import DEADLINE_S
 from tests.worker.leases import lease
 
 from redrive.domain.delivery import Lease
@@ -150,7 +151,7 @@ def test_circuit_breaker_trial_that_ends_while_statistics_are_being_sent_is_in_t
         counts.record_attempt(lease(2, "other"), DELIVERED, 1)
         reporting = MaintenanceTask("reporting", 0.05, report, urgent=counts.urgent)
         task = asyncio.create_task(Maintenance([reporting], lambda: 0.0).run())
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await arrived.wait()
             arrived.clear()
             counts.record_attempt(lease(1), DELIVERED, 1)

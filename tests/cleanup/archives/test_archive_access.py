@@ -131,6 +131,7 @@ def test_grant_that_the_owner_cannot_revoke_does_not_expose_the_archive(managed:
             assert managed.run("SELECT cells FROM redrive_cleanup.redrive_archive_row_data", "analyst") == []
 
 
+@pytest.mark.critical
 @pytest.mark.full_except("dropped")
 @pytest.mark.parametrize("source", ["live", "dropped"])
 def test_dump_with_row_security_is_complete_or_fails(
@@ -193,6 +194,7 @@ def test_worker_needs_no_ownership_and_no_grant_on_the_storage(
     assert (payloads, swept.count("redrive_archive_row")) == ([{"body": "diagnosis"}], 0)
 
 
+@pytest.mark.critical
 @pytest.mark.full_except("secured")
 @pytest.mark.parametrize("log", ["plain", "secured"])
 def test_dump_without_a_swept_table_restores_with_every_archive_and_its_readers(

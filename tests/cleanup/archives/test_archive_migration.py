@@ -28,7 +28,7 @@ from redrive.cleanup.selection.target import SweptDatabase
 from redrive.cleanup.setup.installation import plan_install
 from redrive.errors import ConfigError
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations]
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,7 @@ from redrive import Redrive
 from redrive.cleanup.deletion.batch import process_batch
 from redrive.errors import ConfigError
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-archive-holds")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-archive-holds")]
 UPLOADS = {**POLICY, "table": "upload", "holds": False, "after_delete": {"handler": "remove"}}
 HOLD_NOTE_1 = "INSERT INTO hold VALUES (1, 'acme', 1, NULL)"
 

@@ -27,7 +27,7 @@ from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_migrations, pytest.mark.critical]
 WITH_JOBS = {**ARCHIVED, "after_delete": {"handler": "forget", "columns": ["body"]}}
 UPLOADS = {**POLICY, "table": "upload", "holds": False}
 READ_REDRIVE = (

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, end_undo_period, run_sweep
-from tests.support.cli_rig import until
 from tests.support.duties import hurry_duties
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 
 BLOCKED_BY_ME = sa.text(
     "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
@@ -49,9 +49,7 @@ def test_running_worker_erases_expired_archives_even_if_the_policy_has_no_schedu
         async def work_until_erased() -> None:
             stop = asyncio.Event()
             worker = asyncio.create_task(app.work(stop=stop))
-            async with asyncio.timeout(60):
-                while await asyncio.to_thread(swept.count, "redrive_archive_part") and not worker.done():
-                    await asyncio.sleep(0.05)
+            await asyncio.to_thread(until, lambda: worker.done() or not swept.count("redrive_archive_part"))
             stop.set()
             await worker
 

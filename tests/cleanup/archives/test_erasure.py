@@ -16,8 +16,8 @@ from tests.cleanup.archive_support import (
     run_sweep,
     upkeep,
 )
-from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, POLICY, Swept
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.cleanup.deletion.batch import process_batch
@@ -75,6 +75,7 @@ def test_worker_erases_an_expired_archive_after_archiving_is_removed_from_the_po
     assert swept.count("redrive_archive_part") == 0
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-archive-holds")
 @pytest.mark.full_except("sqlite")
 def test_legal_hold_placed_after_archiving_keeps_the_archived_record_until_released(swept: Swept) -> None:
@@ -137,6 +138,7 @@ def test_no_archive_is_erased_while_legal_holds_cannot_be_read(swept: Swept, cap
     assert [record.levelname for record in caplog.records if record.name == "redrive.cleanup"] == ["WARNING"]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-archive-holds")
 def test_uncommitted_legal_hold_wins_a_race_with_archive_erasure(swept_postgres: Swept) -> None:
     swept = swept_postgres

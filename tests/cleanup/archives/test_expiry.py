@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes, blocked, end_undo_period, run_sweep, upkeep
-from tests.support.cli_rig import ok, until
+from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.cleanup.archives import expiry
@@ -23,7 +24,7 @@ from redrive.domain.values import utc_us
 from redrive.errors import Conflict, InvalidInput, LedgerBusy
 from redrive.ledger.limits.pauses import create_pause
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-archive-brake")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-archive-brake")]
 SWEEP = "notes:2026-08-21T02:00Z"
 LATER = datetime.now(UTC) + timedelta(days=90)
 WAITERS = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))")

@@ -11,7 +11,7 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("archives-outlive-migrations")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("archives-outlive-migrations")]
 ENUM = "CREATE TYPE level AS ENUM ('low', 'high')"
 MATTERS = {**POLICY, "table": "matter", "enabled": False}
 MATTER = (

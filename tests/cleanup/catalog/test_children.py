@@ -24,6 +24,7 @@ def create_tokens(swept: Swept, action: str = CASCADE) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("upgrade-deletes-no-more")
 @pytest.mark.parametrize("action", [{}, {"anonymise": ["revoked"]}, {"soft_delete": "revoked"}])
 @pytest.mark.full_except("postgres-action0", "sqlite-action1")
@@ -38,6 +39,7 @@ def test_child_blocks_its_parent_until_it_expires_under_a_policy_of_its_own_tabl
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("upgrade-deletes-no-more")
 @pytest.mark.full_except("sqlite")
 def test_another_tenants_child_counts_as_held_unless_delete_unexpired_lists_its_table(swept: Swept) -> None:

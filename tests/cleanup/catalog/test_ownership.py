@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.model_tables import CASCADE, FLAG, FUTURE, ID, NOTES, OLD, notes, sweep, table
-from tests.support.cli_rig import until
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 
 from redrive.cleanup.policies.policy import Holds
 
@@ -122,6 +122,7 @@ def test_cascade_cycle_that_leads_to_a_legal_hold_is_rejected(swept: Swept) -> N
     assert swept.notes() == [1]
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize(("tenant", "guarded_by"), [("tenant", "tenant"), (False, None)])
 @pytest.mark.full_except("postgres-tenant-tenant")
 def test_inherited_legal_hold_table_is_locked_per_tenant_when_possible(
@@ -149,6 +150,7 @@ RACES = {
 }
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
 @pytest.mark.full_except("flag on the owner", "hold table of the owner")
@@ -173,6 +175,7 @@ def test_batch_waits_for_an_uncommitted_legal_hold_on_a_parent_row(swept_postgre
     assert (swept.notes(), view.held, view.open) == ([1], 1, 0)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_respects_a_legal_hold_on_a_row_that_became_an_ancestor_while_it_waited_for_a_lock(
     swept_postgres: Swept,
@@ -195,6 +198,7 @@ def test_sweep_respects_a_legal_hold_on_a_row_that_became_an_ancestor_while_it_w
         assert (swept.notes(), app.sweeps.show(name).held) == ([1], 1)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_batch_locks_an_owner_that_was_created_while_it_waited_for_a_lock(swept_postgres: Swept) -> None:
     swept = swept_postgres

@@ -16,7 +16,7 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 from redrive import Redrive
 from redrive.cleanup.catalog.policy_records import read_records
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("holds-outlive-migrations")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("holds-outlive-migrations")]
 
 
 @contextmanager

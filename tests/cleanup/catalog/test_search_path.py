@@ -82,6 +82,8 @@ def test_archive_of_a_dropped_table_obeys_a_hold_table_that_was_qualified(supaba
             supabase.do("DELETE FROM hold")
 
 
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.parametrize("last_attempt", [("note", "hold"), ("public.note", "public.hold")], ids=["plain", "qualified"])
 def test_policy_that_0_8_0_refused_sweeps_after_the_upgrade(
     supabase: Swept, tmp_path: Path, last_attempt: tuple[str, str]

@@ -105,6 +105,7 @@ def test_allow_scans_option_does_not_change_the_policy_version() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_index_left_invalid_by_a_failed_concurrent_build_counts_as_missing(swept_postgres: Swept) -> None:
     make_notes(swept_postgres)
     fill_notes(swept_postgres)

@@ -101,6 +101,7 @@ AGES: dict[str, tuple[str, dict[str, Any]]] = {
 """By column type, the SQL that converts Unix seconds, and the policy's options."""
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize("column_type", AGES)
 @pytest.mark.full_except("timestamp", "date")

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.support.cleanup_rig import Shop
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Redrive
 from redrive.cleanup.deletion import cleaner
@@ -22,6 +23,7 @@ HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "rel
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-marker")
 def test_failed_sweep_batch_rolls_back_its_deletes_deletion_receipt_and_progress_together(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
@@ -104,7 +106,7 @@ def test_placing_a_legal_hold_waits_for_one_batch_not_the_whole_partition(shop: 
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
     def hold() -> None:
-        started.wait(20)
+        started.wait(DEADLINE_S)
         shop.place("acme", None)
         placed.append(batches)
 

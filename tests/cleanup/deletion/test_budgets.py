@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.rejected_rows import add_notes, reject
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
 from tests.support.swept_support import POLICY, Swept
+from tests.support.waiting import until_async
 
 from redrive import Redrive
 from redrive.cleanup.deletion.row_rate import Throttled, reserve
@@ -113,6 +114,7 @@ def test_sweep_job_still_reports_rows_that_failed_to_delete_after_waiting_for_th
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_concurrent_workers_never_exceed_the_deletion_rate_limit(swept: Swept) -> None:
     rate = Rate.parse("10/h")
     with Redrive(swept.url) as app, ThreadPoolExecutor(8) as pool:
@@ -131,7 +133,7 @@ def test_sweep_duration_forecast_accounts_for_the_rate_limit(swept: Swept) -> No
 
     async def forecast(app: Redrive) -> Any:
         async with running_worker(app):
-            await until(lambda: app.sweeps.forecast("notes").slots > 0)
+            await until_async(lambda: app.sweeps.forecast("notes").slots > 0)
             return app.sweeps.forecast("notes")
 
     with swept.app(notes={**NOTES, "rate": "30/h"}) as app:

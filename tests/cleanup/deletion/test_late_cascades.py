@@ -15,7 +15,7 @@ from tests.support.swept_support import POLICY, Swept
 
 from redrive.cleanup.deletion.batch import process_batch
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-never-overtakes-a-hold")]
 
 DELETE_FILES = 'DELETE FROM "public"."file"'
 LATE_FILE = "INSERT INTO file VALUES (-1, 1)"

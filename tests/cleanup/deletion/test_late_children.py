@@ -15,7 +15,7 @@ from tests.support.swept_support import Swept
 
 from redrive.cleanup.deletion.batch import process_batch
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-never-overtakes-a-hold")]
 
 FLAG = {"column": "held"}
 PAGES = {"table": "page", "column": "file", "holds": FLAG}

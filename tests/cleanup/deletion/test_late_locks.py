@@ -18,7 +18,7 @@ from tests.support.swept_support import POLICY, Swept
 from redrive import Redrive
 from redrive.cleanup.deletion.batch import process_batch
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-never-overtakes-a-hold")]
 
 Writer = psycopg.Connection[Any]
 NOTES = {**POLICY, "holds": False}

@@ -20,6 +20,7 @@ UPDATES = {"age": ("created_at = now()", {1}), "key": ("id = 7", {7}), "nothing"
 """Changes to the expired note 1, and the notes that must remain. A hold names the key 7."""
 
 
+@pytest.mark.critical
 @pytest.mark.parametrize("update", UPDATES)
 @pytest.mark.parametrize("table", ["plain", "partitioned"])
 @pytest.mark.full_except("plain-key", "plain-nothing", "partitioned-age")

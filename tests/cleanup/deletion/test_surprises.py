@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
-from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, POLICY, Swept
+from tests.support.waiting import until
 
 from redrive import ConfigError
 from redrive.cleanup.selection.target import SweptDatabaseError
@@ -121,6 +121,7 @@ def test_legal_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone
     assert swept.notes() == [1]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_sweep_skips_rows_with_a_null_tenant_and_still_deletes_the_others(swept: Swept) -> None:
@@ -157,6 +158,7 @@ def test_trigger_that_reverts_anonymisation_is_reported_and_blocks_no_other_row(
     assert (acme.deleted, acme.remaining, acme.problem) == (1, 1, expected_problem)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way")
 def test_lock_timeout_above_the_deadlock_timeout_is_refused(swept_postgres: Swept) -> None:
     swept_postgres.make()
@@ -164,6 +166,7 @@ def test_lock_timeout_above_the_deadlock_timeout_is_refused(swept_postgres: Swep
     assert list(findings.values()) == ['lock_timeout = "500ms"']
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way")
 def test_policy_check_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postgres: Swept) -> None:
     swept_postgres.make()
@@ -193,6 +196,7 @@ def test_snapshot_read_keeps_its_isolation_level_after_reconnecting(swept_postgr
     assert (row[0] != old_pid, row[1]) == (True, "repeatable read")
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_legal_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None:
     swept_postgres.make()
@@ -203,6 +207,7 @@ def test_legal_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -
         assert db.exec_driver_sql("SELECT count(*) FROM redrive_hold_change").scalar_one() == 101
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_legal_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_postgres: Swept) -> None:
     swept_postgres.make()

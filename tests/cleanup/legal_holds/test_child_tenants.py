@@ -11,8 +11,9 @@ import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.cleanup.model_tables import CASCADE, ID, NOTES, OLD, table
-from tests.support.cli_rig import run, until
+from tests.support.cli_rig import run
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 
 from redrive import Context, Permanent, Redrive
 from redrive.api import Api
@@ -53,6 +54,7 @@ def test_only_real_holds_on_children_keep_a_project_and_its_archive(swept: Swept
         assert len(list(app.sweeps.export(view.id))) == 2
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_batch_of_an_organisation_waits_for_a_concurrent_hold_on_its_project(swept_postgres: Swept) -> None:
     swept = swept_postgres
@@ -69,6 +71,7 @@ def test_batch_of_an_organisation_waits_for_a_concurrent_hold_on_its_project(swe
     assert swept.notes("media") == [20]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("upgrade-deletes-no-more")
 def test_rows_that_earlier_sweeps_kept_need_one_confirmation(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
     create_projects(swept)

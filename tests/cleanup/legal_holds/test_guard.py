@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 from tests.cleanup.race_rig import shop
 from tests.support.cleanup_rig import Shop
-from tests.support.cli_rig import until
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.cleanup.database.tables import hold_version, share_guard
 from redrive.cleanup.policies.policy import Holds
@@ -62,6 +62,7 @@ def advisory_locks(shop: Shop, *, granted: bool) -> int:
         return int(db.scalar(query, {"granted": granted}))
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way")
 def test_legal_hold_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> None:
     with no_wait_transaction(shop) as first, no_wait_transaction(shop) as second:
@@ -71,6 +72,7 @@ def test_legal_hold_writers_neither_wait_for_nor_deadlock_with_each_other(shop: 
     assert shop.count("legal_hold") == 6
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way", "sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("tenant", ["acme", None])
 def test_sweep_batch_waiting_for_a_long_transaction_does_not_delay_new_legal_holds(
@@ -86,6 +88,7 @@ def test_sweep_batch_waiting_for_a_long_transaction_does_not_delay_new_legal_hol
     assert waiting.result() == 3
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_new_legal_hold_waits_for_running_sweep_batches_and_precedes_later_ones(
     shop: Shop, target: SweptDatabase
@@ -99,9 +102,10 @@ def test_new_legal_hold_waits_for_running_sweep_batches_and_precedes_later_ones(
                 until(lambda: advisory_locks(shop, granted=False) == 2)
             assert shop.count("legal_hold") == 0
             assert not writer.done()
-        assert later_batch.result(30) == 1
+        assert later_batch.result(DEADLINE_S) == 1
 
 
+@pytest.mark.critical
 def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptDatabase) -> None:
     with shop.engine.begin() as db:
         db.execute(sa.text("SELECT pg_advisory_xact_lock(hashtextextended('redrive tenant acme', 0))"))
@@ -111,6 +115,7 @@ def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptD
     until(lambda: advisory_locks(shop, granted=True) == 0)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_concurrent_legal_hold_writes_and_sweep_batches_are_exclusive_and_all_finish(
     shop: Shop, target: SweptDatabase

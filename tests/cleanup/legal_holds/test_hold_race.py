@@ -13,7 +13,8 @@ from contextlib import contextmanager
 import pytest
 import sqlalchemy as sa
 from tests.support.cleanup_rig import AT, SHORT_LEASE, SWEEP, Shop
-from tests.support.cli_rig import ok, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, spawn, wait_for_exit
+from tests.support.waiting import until
 
 PREFETCH = itertools.cycle(["true", "false"])
 """Every other worker of a race prefetches."""

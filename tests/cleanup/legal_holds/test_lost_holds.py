@@ -22,7 +22,7 @@ from tests.support.swept_support import POLICY, Swept
 from redrive import Redrive
 from redrive.errors import ConfigError
 
-pytestmark = [pytest.mark.promise("holds-outlive-migrations"), pytest.mark.slow]
+pytestmark = [pytest.mark.promise("holds-outlive-migrations"), pytest.mark.critical, pytest.mark.slow]
 Policies = dict[str, dict[str, Any]]
 SWEPT = {**POLICY, "holds": False, "allow_scans": True}
 MATTERS = {**SWEPT, "table": "matter", "holds": {"column": "held"}, "enabled": False}

@@ -19,8 +19,9 @@ import sqlalchemy as sa
 from tests.cleanup.race_rig import NOTES, partition_notes, uncommitted_change
 from tests.cleanup.race_rig import shop as shop
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop
-from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, run, spawn, wait_for_exit
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Redrive, Retry
 from redrive.cleanup.checks.check import hidden_health
@@ -31,6 +32,7 @@ from redrive.worker.context import LeaseLost
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
@@ -40,6 +42,7 @@ def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     assert shop.notes() == {first}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_differs_in_case(shop: Shop) -> None:
     shop.do(
@@ -94,6 +97,7 @@ def test_sweep_batch_waits_for_a_legal_hold_inserted_into_a_table_partition(
     assert shop.notes() == {held}
 
 
+@pytest.mark.critical
 def test_concurrent_legal_holds_on_one_tenant_do_not_block_each_other(shop: Shop) -> None:
     isolated = shop.engine.execution_options(isolation_level="REPEATABLE READ")
     with isolated.begin() as first:
@@ -105,6 +109,7 @@ def test_concurrent_legal_holds_on_one_tenant_do_not_block_each_other(shop: Shop
     assert shop.count("legal_hold") == 3
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way")
 def test_row_lock_timeout_shrinks_the_next_batch(shop: Shop) -> None:
     notes = shop.add("acme", 200, 8)
@@ -157,6 +162,7 @@ def test_row_whose_timestamp_is_updated_during_a_sweep_is_not_deleted(shop: Shop
     assert (partition.deleted, partition.held) == (1, 0), "a row that was renewed is not held"
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("table", ["plain", "partitioned"])
 def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted(shop: Shop, table: str) -> None:
@@ -209,7 +215,7 @@ def test_cancelling_a_sweep_waits_for_the_running_batch(shop: Shop) -> None:
         sweep = app.sweeps.run("notes").id
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
         worker.start()
-        assert started.wait(20)
+        assert started.wait(DEADLINE_S)
         cancel = threading.Thread(target=app.sweeps.cancel, args=(sweep,), kwargs={"reason": "now"})
         cancel.start()
         with shop.engine.connect() as observer:
@@ -451,7 +457,7 @@ def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
         def forget(db: sa.Connection, keys: Any) -> None:
             tenant = db.execute(sa.select(shop.note.c.tenant_id).where(shop.note.c.id == int(keys[0]))).scalar_one()
             try:
-                urllib.request.urlopen(f"{api.url}/{tenant}", timeout=30).close()
+                urllib.request.urlopen(f"{api.url}/{tenant}", timeout=DEADLINE_S).close()
             except urllib.error.HTTPError as exc:
                 exc.close()
                 raise Retry(float(exc.headers["retry-after"]), block=True) from None

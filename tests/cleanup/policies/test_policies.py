@@ -14,7 +14,8 @@ import pytest
 import sqlalchemy as sa
 from tests.support.cleanup_rig import AT, DUE, LINES, POLICY, SHORT_LEASE, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, run, spawn, wait_for_exit
-from tests.support.engine_support import running_worker, until
+from tests.support.engine_support import running_worker
+from tests.support.waiting import until_async
 from tests.support.wording import mentions
 
 from redrive import Redrive
@@ -191,6 +192,7 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
     assert "  done " in ok("sweep", "list").out
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_killed_and_concurrent_sweep_starts_create_one_set_of_partitions(shop: Shop) -> None:
@@ -406,7 +408,7 @@ def test_forecast_estimates_duration_and_warns_of_a_schedule_overrun(shop: Shop)
     async def main() -> str:
         with Redrive(shop.url, cleanup=parse_policies(tomllib.loads(POLICY)["cleanup"]), limits=limits) as app:
             async with running_worker(app):
-                await until(lambda: app.sweeps.forecast("notes").bound == "rate")
+                await until_async(lambda: app.sweeps.forecast("notes").bound == "rate")
                 assert app.sweeps.forecast("notes").slots == 12
                 return (await asyncio.to_thread(ok, "sweep", "forecast", "notes")).out
 

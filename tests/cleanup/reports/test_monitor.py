@@ -3,6 +3,7 @@
 import threading
 
 import pytest
+from tests.support.waiting import NEVER_S
 
 from redrive.cleanup.reports import monitor
 from redrive.domain.metrics import SweepBacklog
@@ -17,7 +18,7 @@ def test_metrics_scrapes_return_the_cached_sweep_backlog_while_a_slow_recount_ru
         calls.append(policy)
         if len(calls) > 1:
             stuck.set()
-            release.wait(60)
+            release.wait(NEVER_S)
         return SweepBacklog(len(calls), None)
 
     metrics = monitor.Monitor(count)

@@ -284,6 +284,7 @@ def test_rows_that_violate_a_not_valid_constraint_stay_archived(swept: Swept, co
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_renames_and_values_adapt_the_archive_to_a_migrated_schema(swept: Swept) -> None:
     text = "'); DROP TABLE memo; -- :rows %s {0}"
     options: dict[str, Any] = {}

@@ -168,6 +168,7 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
     ]
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("sqlite")
 def test_large_tenant_is_split_into_sweep_partitions_in_short_transactions(
@@ -224,6 +225,7 @@ def test_large_sweep_resumes_in_short_transactions_and_survives_interruption(
     assert (max(updates_per_transaction), swept.notes()) == (2, [])
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) -> None:
@@ -238,6 +240,7 @@ def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) ->
     assert swept.notes() == []
 
 
+@pytest.mark.critical
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
 def test_resuming_a_sweep_reenqueues_partition_jobs_lost_in_a_ledger_restore(swept: Swept) -> None:

@@ -16,6 +16,8 @@ from tests.support.cli_rig import ok, spawn, wait_for_exit
 from redrive import Redrive
 from redrive.errors import InvalidInput
 
+pytestmark = pytest.mark.critical
+
 PAGE = (Path(__file__).resolve().parents[3] / "docs" / "sweeps" / "running.md").read_text(encoding="utf-8")
 NOTES: dict[str, Any] = {
     "table": "note",

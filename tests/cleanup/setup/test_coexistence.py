@@ -12,7 +12,7 @@ import pytest
 import sqlalchemy as sa
 from tests.cleanup.race_rig import NOTES, shop
 from tests.support.cleanup_rig import Shop
-from tests.support.cli_rig import until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until
 
 from redrive import Redrive
 from redrive.cleanup.database.tables import share_guard
@@ -47,6 +47,7 @@ def test_adaptive_batch_size_converges_without_overshooting(per_call_s: float, p
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("sweep-function")
 def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_its_lock(shop: Shop) -> None:
     calls = []
@@ -69,6 +70,7 @@ def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.alone
 def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: Shop) -> None:
     (note,) = shop.add("acme", 200)
@@ -95,7 +97,7 @@ def test_other_jobs_still_start_while_a_slow_sweep_is_running(shop: Shop) -> Non
 
     def remove(db: sa.Connection, keys: Any) -> None:
         started.append(keys)
-        release.wait(60)
+        release.wait(NEVER_S)
         delete(shop, db, keys)
 
     shop.add_tenants([f"t{n}" for n in range(20)], 200)
@@ -106,7 +108,7 @@ def test_other_jobs_still_start_while_a_slow_sweep_is_running(shop: Shop) -> Non
         try:
             until(lambda: len(started) >= 12)
             app.enqueue("report", {}, key="today")
-            assert job_ran.wait(20)
+            assert job_ran.wait(DEADLINE_S)
             assert len(started) == 12
         finally:
             release.set()

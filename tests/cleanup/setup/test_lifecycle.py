@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.support.cli_rig import until
 from tests.support.services.needs import required
 from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import HOLDS, POLICY, Swept
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.errors import ConfigError, Conflict
@@ -177,8 +177,8 @@ def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Pat
         publisher.do(ROWS, HOLD, *["UPDATE hold SET note = 1"] * 200)  # enough changes for the batch to merge them
         assert publisher.sweep(notes=policy) == {"acme": "done"}
         publisher.do("INSERT INTO note VALUES (3, 'acme', now())")
-        until(lambda: subscriber.notes() == [1, 3] and subscriber.count("redrive_receipt"), 60)
-        until(lambda: subscriber.count("redrive_guard") == 2 * publisher.count("redrive_guard"), 60)
-        until(lambda: subscriber.count("redrive_archive_row") == 1, 60)
+        until(lambda: subscriber.notes() == [1, 3] and subscriber.count("redrive_receipt"))
+        until(lambda: subscriber.count("redrive_guard") == 2 * publisher.count("redrive_guard"))
+        until(lambda: subscriber.count("redrive_archive_row") == 1)
         for database in (publisher, subscriber):
             database.engine.dispose()

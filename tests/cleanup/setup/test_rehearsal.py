@@ -98,6 +98,7 @@ def test_rehearsal_calls_no_custom_function_and_reports_an_empty_sample(swept: S
         assert (rehearsal.deleted, rehearsal.restored, bool(rehearsal.skipped)) == (0, None, True)
 
 
+@pytest.mark.critical
 def test_rehearsal_gives_up_on_a_locked_row(swept_postgres: Swept) -> None:
     make_notes(swept_postgres)
     with swept_postgres.app(notes=ARCHIVED) as app, swept_postgres.engine.begin() as writer:
@@ -114,6 +115,7 @@ def test_rehearsal_interrupts_a_slow_statement(swept: Swept, monkeypatch: pytest
     assert ("interrupted" if swept.engine.name == "sqlite" else "statement timeout") in errors(rehearse(swept))
 
 
+@pytest.mark.critical
 def test_plain_check_needs_no_write_lock(swept: Swept) -> None:
     make_notes(swept)
     with swept.app(notes=ARCHIVED) as app, swept.engine.begin() as writer:

@@ -14,9 +14,10 @@ from packaging.version import Version
 from tests.cleanup.race_rig import uncommitted_change
 from tests.compatibility.record import commits, extract
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
-from tests.support.cli_rig import environment, ok, run, until
+from tests.support.cli_rig import environment, ok, run
+from tests.support.waiting import until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations]
 RELEASES = commits(since="0.3.0+35eea32")
 BATCH = """
 import sys

@@ -16,7 +16,8 @@ import pytest
 from kombu import Exchange, Queue
 from starlette.testclient import TestClient
 from tests.support.celery_shop import SHOP, TIMEOUT_S, Shop
-from tests.support.cli_rig import children, ok, until
+from tests.support.cli_rig import children, ok
+from tests.support.waiting import until
 
 from redrive.console import Console
 from redrive.domain.actor import Role
@@ -205,6 +206,7 @@ def test_failures_are_stored_when_a_locked_ledger_recovers(shop: Shop) -> None:
 
 
 @pytest.mark.full
+@pytest.mark.alone
 @pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url"])
 def test_hanging_ledger_delays_neither_tasks_nor_forks_and_the_next_worker_stores_the_failures(
     shop: Shop, broker: str, request: pytest.FixtureRequest

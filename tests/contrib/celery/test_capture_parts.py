@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from celery import Celery
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.adapters import open_broker

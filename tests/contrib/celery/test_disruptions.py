@@ -19,7 +19,7 @@ from tests.support.celery_deployment import (
     eventually_equal,
     kill_group,
 )
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive.domain.gates import Rate
 from redrive.recovery.plans import Pacing

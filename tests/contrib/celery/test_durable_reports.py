@@ -22,8 +22,9 @@ import pytest
 from celery import Celery
 from kombu import Queue
 from tests.compatibility import record
-from tests.support.cli_rig import ok, run, until
+from tests.support.cli_rig import ok, run
 from tests.support.services.brokers import RabbitServer
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.letters.background import import_duties
@@ -152,7 +153,7 @@ def test_only_the_first_failure_waits_for_a_hanging_broker(
     reports.add(failure("task-1"))
     monkeypatch.setattr(writer, "BROKER_TIMEOUT_S", 600)
     threading.Thread(target=reports.add, args=[failure("task-2")], daemon=True).start()
-    until(lambda: site.stored_ids() == ["task-1", "task-2"], 30)
+    until(lambda: site.stored_ids() == ["task-1", "task-2"])
 
 
 @pytest.mark.parametrize("site", [SQS], indirect=True)
@@ -166,6 +167,7 @@ def test_oversized_report_waits_for_the_ledger_without_blocking_the_others(site:
 
 
 @pytest.mark.full
+@pytest.mark.rabbitmq
 def test_report_goes_to_the_ledger_if_rabbitmq_refuses_its_size_or_has_an_alarm(tmp_path: Path) -> None:
     with RabbitServer() as server, ExitStack() as stack:
         server.control(
@@ -241,12 +243,13 @@ def test_failed_commits_return_the_report_without_reaching_a_delivery_limit(site
         for _ in range(5):
             with pytest.raises(LedgerFull):
                 site.import_all()
-            until(lambda: site.depths() == (1, 0), 10)
+            until(lambda: site.depths() == (1, 0))
     site.import_all()
     assert site.stored_ids() == ["task-1"]
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @every_broker
 @pytest.mark.promise("celery-unstorable-kept")
 def test_unstorable_reports_are_kept_and_reported_and_block_no_other(
@@ -355,7 +358,7 @@ def test_release_0_6_0_decodes_new_reports_and_its_own_are_replayed(site: Site, 
         tasks.declare()
         site.app.plans.create(Selection(), reason="fixed", start=True, attended=True)
         site.app.run(burst=True)
-        message = until(lambda: tasks.get(no_ack=True), 10)
+        message = until(lambda: tasks.get(no_ack=True))
         assert (message.headers["id"], message.payload[0]) == ("old", [7])
 
 

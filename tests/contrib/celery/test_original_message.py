@@ -14,7 +14,7 @@ import pytest
 from kombu import Producer, Queue
 from tests.compatibility import record
 from tests.support.celery_shop import Shop
-from tests.support.cli_rig import until
+from tests.support.waiting import until
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import OutgoingMessage

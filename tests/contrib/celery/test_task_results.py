@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 import redis
 from tests.support.celery_shop import Shop
-from tests.support.cli_rig import ok, until
+from tests.support.cli_rig import ok
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 KILL_AT_ACK = """

@@ -15,9 +15,10 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import environment, until
+from tests.support.cli_rig import environment
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import accepts, free_port
+from tests.support.waiting import until
 
 from redrive import AddressPolicy, DestinationSettings, Redrive, SigningSecret
 from redrive.domain.gates import Rate

@@ -8,9 +8,9 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.cli_rig import until
 from tests.support.engine_support import FAST, attempt_outcomes, drain, make_app
 from tests.support.postgres_callers import django_connection
+from tests.support.waiting import until
 
 from redrive import WorkerSettings
 

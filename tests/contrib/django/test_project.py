@@ -161,6 +161,7 @@ def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str
 
 @pytest.mark.promise("online-migrations")
 @pytest.mark.full
+@pytest.mark.real_migrations
 def test_migrate_warns_of_a_pending_upgrade_and_reports_its_steps(project: Project, url: str) -> None:
     assert "redrive.W002" not in project.manage("migrate")
     (project.folder / "shop/__init__.py").write_text(NEXT_RELEASE)

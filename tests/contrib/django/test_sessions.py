@@ -17,12 +17,12 @@ from django.db import connections, transaction
 from django.db.backends.signals import connection_created
 from psycopg.rows import namedtuple_row
 from psycopg.types.string import TextLoader
-from tests.support.cli_rig import until
 from tests.support.engine_support import attempt_outcomes, drain, make_app
 from tests.support.postgres_callers import django_connection
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import until
 
 from redrive import Policy, WorkerSettings
 from redrive.process.threads import job_calls

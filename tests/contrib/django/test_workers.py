@@ -19,11 +19,11 @@ from typing import Any
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
-from tests.support.cli_rig import until
 from tests.support.django_rig import Project
 from tests.support.django_rig import django6 as django6
 from tests.support.pages import ROOT
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import until
 
 from redrive import Redrive
 
@@ -134,6 +134,7 @@ def site(tmp_path: Path, database: str, django6: str) -> Iterator[Site]:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 @pytest.mark.promise("django-interrupted-tasks")
 @pytest.mark.parametrize("ending", ["killed", "drained"])
 @pytest.mark.full_except("killed")

@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from starlette.testclient import TestClient
 from tests.docs.celery_guide.rows import row, state
-from tests.support.cli_rig import environment, ok, until
+from tests.support.cli_rig import environment, ok
 from tests.support.pages import ROOT
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Context, NoOp, Policy, Retry, current_context
 from redrive.console import Console
@@ -142,7 +143,7 @@ def test_cancelling_stops_an_isolated_job(app, box, tmp_path):
         drain = executor.submit(box.drain)
         until((tmp_path / "started").exists)
         app.operations.cancel(job.delivery_id, reason="not needed")
-        drain.result(timeout=30)
+        drain.result(timeout=DEADLINE_S)
     assert state(app, job) == "cancelled"
 
 

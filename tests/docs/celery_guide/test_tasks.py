@@ -16,6 +16,7 @@ from uuid import UUID
 
 import pytest
 from tests.docs.celery_guide.rows import row, run_due_jobs, state
+from tests.support.waiting import DEADLINE_S
 
 from redrive import Context, NoOp, PayloadInvalid, Permanent, Policy, Redrive, Retry, WorkerSettings, current_context
 from redrive.testing import Sandbox
@@ -91,7 +92,7 @@ def test_pending_job_expires_at_its_maximum_age(app, box, record, calls):
 
 @row("Each task has a process")
 def test_sync_tasks_share_a_process_unless_they_are_isolated(app, box):
-    barrier = threading.Barrier(2, timeout=30)
+    barrier = threading.Barrier(2, timeout=DEADLINE_S)
     threaded = app.task(name="threaded")(lambda: [barrier.wait(), os.getpid()][1])
     assert [job.result() for job in (threaded.enqueue(), threaded.enqueue())] == [os.getpid()] * 2
     assert app.task(name="isolated", isolate=True)(lambda: os.getpid()).enqueue().result() != os.getpid()

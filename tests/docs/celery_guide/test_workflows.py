@@ -55,6 +55,7 @@ def test_completion_callback_can_tell_whether_a_member_failed(app, box, record, 
     assert (states, "success" in calls) == (["failed" if failures else "succeeded"], not failures)
 
 
+@pytest.mark.critical
 @row("A lock in the cache")
 def test_jobs_with_one_lock_do_not_overlap(app, box, calls):
     async def work():

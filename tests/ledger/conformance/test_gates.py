@@ -190,6 +190,7 @@ def assert_within_rate(starts: list[int], burst: int, interval_us: float) -> Non
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")
@@ -508,6 +509,7 @@ def open_second_ledger(harness: LedgerHarness) -> Any:
     return open_ledger(harness.url, "test", harness.clock)
 
 
+@pytest.mark.critical
 @pytest.mark.slow_except("sqlite")
 def test_two_processes_claim_every_delivery_exactly_once(queue: QueueHarness) -> None:
     for number in range(30):

@@ -145,6 +145,7 @@ def test_an_event_with_another_payload_or_type_is_a_conflict(bench: Bench, confl
     assert (lease.payload, lease.event_type) == (event().payload, "order.paid")
 
 
+@pytest.mark.critical
 @pytest.mark.promise("identity-concurrent-one-delivery")
 @pytest.mark.slow_except("sqlite")
 def test_two_processes_that_accept_the_same_work_at_once_make_one_delivery(bench: Bench) -> None:

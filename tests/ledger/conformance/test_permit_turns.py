@@ -11,6 +11,7 @@ import psycopg
 import pytest
 from tests.support.fair_support import LEASE, QueueHarness
 from tests.support.reads_support import LEDGERS, OK, SECOND, LedgerHarness, ledger_location, opened
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import GateKind
@@ -188,4 +189,4 @@ def test_postgres_wakes_other_processes_when_it_holds_a_permit_for_them(database
         assert not exporter.finish()
         assert not exporter.poll()
         listener.execute("NOTIFY redrive, 'end'")
-        assert [notice.payload for notice in listener.notifies(timeout=10, stop_after=2)] == ["", "end"]
+        assert [notice.payload for notice in listener.notifies(timeout=DEADLINE_S, stop_after=2)] == ["", "end"]

@@ -158,6 +158,7 @@ def test_concurrency_slot_rows_of_finished_leases_do_not_accumulate(queue: Queue
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-1")
@@ -206,6 +207,7 @@ def test_concurrency_limit_holds_under_random_operations(queue: QueueHarness, se
     assert claims > 20
 
 
+@pytest.mark.critical
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.slow_except("sqlite")
 def test_concurrency_limit_holds_under_concurrent_claims(queue: QueueHarness) -> None:

@@ -7,11 +7,13 @@ import asyncio
 import pytest
 from tests.support.bench import Bench
 from tests.support.harness import DELIVERED, JOB, LEASE, work
+from tests.support.waiting import until_async
 
 from redrive.domain.delivery import AcceptResult, CompletionStatus, Disposition, Lease
 from redrive.domain.ports import LaneDemand
 
 
+@pytest.mark.critical
 @pytest.mark.slow_except("sqlite")
 def test_fifty_concurrent_enqueues_each_get_their_own_result(bench: Bench) -> None:
     batches = bench.together(
@@ -46,11 +48,11 @@ def test_cancelling_the_caller_does_not_undo_an_enqueue(bench: Bench) -> None:
         enqueue_task.cancel()
         await asyncio.wait([enqueue_task])
         # Nobody waits for it any more, so that nothing says when it is done.
-        deadline = asyncio.get_running_loop().time() + 10
-        while not (leases := (await bench.ledger.claim(bench.worker, [JOB], LaneDemand(1), LEASE)).leases):
-            assert asyncio.get_running_loop().time() < deadline
-            await asyncio.sleep(0.002)
-        return leases
+
+        async def claim():
+            return (await bench.ledger.claim(bench.worker, [JOB], LaneDemand(1), LEASE)).leases
+
+        return await until_async(claim)
 
     (lease,) = bench.run(cancel_then_claim())
     assert lease.delivery_id == work("k").delivery_id

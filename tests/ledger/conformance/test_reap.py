@@ -150,6 +150,7 @@ def test_after_an_expired_lease_is_recovered_its_success_is_accepted_but_its_fai
     assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
 
 
+@pytest.mark.critical
 @pytest.mark.promise("reaper-fenced", "postgres-fenced")
 @pytest.mark.slow_except("sqlite")
 def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench) -> None:
@@ -169,6 +170,7 @@ def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench)
         assert len(bench.attempts(lease.seq)) == 1
 
 
+@pytest.mark.critical
 @pytest.mark.promise("reaper-fenced", "ledger-conformance", "postgres-fenced")
 @pytest.mark.slow_except("sqlite")
 def test_concurrent_workers_recover_each_expired_lease_once(bench: Bench) -> None:

@@ -52,6 +52,7 @@ def test_expired_jobs_for_one_destination_do_not_prevent_claiming_the_tenants_ot
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
 @pytest.mark.full_except("1")

@@ -15,10 +15,11 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.engine_support import DEADLINE_S, HOOK_POLICY, assert_verified, drain
+from tests.support.engine_support import HOOK_POLICY, assert_verified, drain
 from tests.support.postgres_callers import application, count, ledger, query
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S
 
 from redrive import UNIQUE, Conflict, InvalidInput, Redrive
 from redrive.app import JobSpec
@@ -59,6 +60,7 @@ def test_first_enqueue_of_a_connection_compiles_only_the_short_path(url: str) ->
 # --- races ----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("enqueue")
@@ -97,6 +99,7 @@ def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url
         assert_verified(app)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("publish")
@@ -120,6 +123,7 @@ def test_batches_with_the_same_keys_in_different_orders_do_not_deadlock(url: str
         assert_verified(app)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-dedupe-race")
 def test_insert_is_retried_when_the_conflicting_row_disappears(url: str) -> None:
     """Retention may take a tombstone between the insert that it stopped and the look at it."""
@@ -219,6 +223,7 @@ def test_enqueue_blocked_by_an_open_transaction_does_not_block_others(url: str, 
 # --- coalescing -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-coalesced")
 def test_concurrent_enqueues_are_batched_into_few_queries_and_each_gets_its_own_result(url: str) -> None:
     async def main(app: Redrive) -> list[Any]:
@@ -265,6 +270,7 @@ def test_concurrent_enqueues_are_batched_into_few_queries_and_each_gets_its_own_
         assert_verified(app)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-coalesced")
 def test_batch_statement_cost_is_linear_in_batch_size(url: str) -> None:
     """No part of the statement looks at all of them for each of them, whether they are new or were there."""
@@ -300,6 +306,7 @@ def test_batch_statement_cost_is_linear_in_batch_size(url: str) -> None:
     assert count(url, "redrive.delivery") == 600
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-coalesced")
 def test_enqueues_from_many_threads_are_batched_into_fewer_queries(url: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app, ThreadPoolExecutor(40) as threads:

@@ -307,6 +307,7 @@ def test_handler_writes_and_job_completion_commit_together_or_not_at_all(url: st
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("close-in-fenced", "postgres-close-in")
 @pytest.mark.parametrize("driver", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
 @pytest.mark.full_except("psycopg")

@@ -50,6 +50,7 @@ def random_value(rng: random.Random, depth: int = 0) -> Any:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("sql-identity")
 def test_sql_canonical_json_matches_python_for_random_values(sql: Sql) -> None:
     rng = random.Random(3)

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 
 import psycopg
 import pytest
-from tests.support.cli_rig import until
 from tests.support.harness import JOB, LEASE, work
+from tests.support.waiting import DEADLINE_S, NEVER_S, until
 
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.outcome import DELIVERED
@@ -43,7 +43,7 @@ def count_connections(admin):
 def start_listening(ledger):
     notified = threading.Event()
     ledger.subscribe(notified.set)
-    assert notified.wait(10)
+    assert notified.wait(DEADLINE_S)
     notified.clear()
     return notified
 
@@ -75,7 +75,7 @@ def test_notification_is_received_while_the_listen_connection_runs_a_query(admin
     with closing(PostgresLedger(database, "test")) as ledger:
         notified = start_listening(ledger)
         ledger.read_sync(lambda tx: (tx.rows("SELECT 1"), admin.execute("NOTIFY redrive")))
-        assert notified.wait(10)
+        assert notified.wait(DEADLINE_S)
         assert count_connections(admin) == 1
 
 
@@ -85,8 +85,8 @@ def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin
         shared, started, finish = backend_pid(ledger), threading.Event(), threading.Event()
         monkeypatch.setattr(connections, "SHARED_WAIT_S", 0.02)
         monkeypatch.setattr(connections, "BUSY_S", 0.2)
-        slow = thread.submit(ledger.read_sync, lambda tx: (started.set(), finish.wait(10)))
-        assert started.wait(10)
+        slow = thread.submit(ledger.read_sync, lambda tx: (started.set(), finish.wait(NEVER_S)))
+        assert started.wait(DEADLINE_S)
         assert backend_pid(ledger) != shared
         finish.set()
         slow.result()
@@ -108,16 +108,17 @@ def test_surplus_connections_are_reused_and_then_closed_without_another_request(
         until(lambda: count_connections(admin) == 1)
 
 
+@pytest.mark.critical
 def test_queries_and_notifications_recover_after_the_listen_connection_is_killed(admin, database):
     with closing(PostgresLedger(database, "test")) as ledger:
         notified = start_listening(ledger)
         lost_pid = backend_pid(ledger)
         admin.execute("SELECT pg_terminate_backend(%s)", [lost_pid])
         until(lambda: backend_pid(ledger) != lost_pid)
-        assert notified.wait(10), "it reconnects"
+        assert notified.wait(DEADLINE_S), "it reconnects"
         notified.clear()
         admin.execute("NOTIFY redrive")
-        assert notified.wait(10)
+        assert notified.wait(DEADLINE_S)
 
 
 def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, database):

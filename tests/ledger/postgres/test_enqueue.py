@@ -253,6 +253,7 @@ def test_another_database_or_environment_is_refused(
             assert count(ledger_url, "redrive.identity") == 0
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-limits", "postgres-caller-conflict")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 def test_the_callers_session_is_left_as_it_was(url: str, driver: str) -> None:
@@ -283,6 +284,7 @@ def test_the_callers_session_is_left_as_it_was(url: str, driver: str) -> None:
         assert (count(url, "redrive.delivery"), count(url, "redrive.repeat")) == (2, 2)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("ledger-locked", "postgres-limits")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 def test_lock_timeout_raises_ledger_busy(url: str, driver: str) -> None:

@@ -45,6 +45,7 @@ def add_handlers(queue: QueueHarness, routes: Sequence[tuple[str, int]], depth: 
     queue.add_each({"handler": handler, "tenant": f"t{number}"} for number in range(depth) for handler, _ in routes)
 
 
+@pytest.mark.critical
 def test_limits_add_few_page_reads_when_workers_meet_locked_jobs(
     queue: QueueHarness, workers: list[int], database: str
 ) -> None:
@@ -136,6 +137,7 @@ def test_each_job_of_a_claim_is_charged_to_its_own_limits(queue: QueueHarness) -
     assert tenants(lease for _ in range(10) for lease in queue.claim(6).leases) == {"t0": 9, "t1": 11, "t2": 30}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("gates-are-judged-under-their-lock")
 def test_concurrent_and_interrupted_claims_spend_exactly_the_burst(
     queue: QueueHarness, workers: list[int], database: str

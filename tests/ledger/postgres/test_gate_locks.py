@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -13,11 +12,12 @@ import pytest
 from tests.ledger.breaker_reports import TOO_MANY, report, tally
 from tests.support.fair_support import QueueHarness
 from tests.support.reads_support import START, LedgerHarness
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.domain.gates import GateKind
 from redrive.domain.units import HOUR
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 NAMES = ("z", "m", "a")
 
@@ -44,11 +44,8 @@ def reporting(queue: QueueHarness) -> Callable[[], Any]:
 def wait_for_blocked_lock(conn: psycopg.Connection[Any]) -> None:
     """Until somebody waits for a lock."""
     query = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-    deadline = time.monotonic() + 10
     with psycopg.connect(conn.info.dsn, autocommit=True) as monitor:
-        while not monitor.execute(query).fetchall():
-            assert time.monotonic() < deadline, "nobody waits"
-            time.sleep(0.01)
+        until(lambda: monitor.execute(query).fetchall())
 
 
 @pytest.mark.promise("reports-lock-as-claims-do")
@@ -72,7 +69,7 @@ def test_updating_several_limit_rows_locks_them_in_the_same_order_as_claims(
         finally:
             holder.rollback()
         assert len(unlocked_rows) == 2
-        future.result(10)
+        future.result(DEADLINE_S)
 
 
 @pytest.mark.promise("reports-lock-as-claims-do")
@@ -91,5 +88,5 @@ def test_throttling_several_new_destinations_inserts_limit_rows_in_a_fixed_order
             holder.execute(insert, ["z"])
         finally:
             holder.rollback()
-        future.result(10)
+        future.result(DEADLINE_S)
     assert len(queue.desk.ask("SELECT 1 FROM @gate WHERE blocked_until > ?", START)) == 3

@@ -10,12 +10,13 @@ import psycopg
 import pytest
 from tests.support.fair_support import JOB, LEASE, QueueHarness
 from tests.support.reads_support import SECOND, LedgerHarness
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.domain import identity
 from redrive.domain.delivery import QueueStage
 from redrive.domain.gates import GateKind
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 
 @pytest.fixture
@@ -41,7 +42,7 @@ def test_claim_respects_a_limit_or_pause_committed_while_it_waited_for_a_lock(
         claim = pool.submit(queue.claim)
         wait_for_a_lock(database)
         other_conn.commit()
-        assert claim.result(30).leases == []
+        assert claim.result(DEADLINE_S).leases == []
 
 
 @pytest.mark.promise("gates-are-judged-under-their-lock")
@@ -55,7 +56,7 @@ def test_concurrent_claims_send_only_one_circuit_breaker_probe(queue: QueueHarne
         claim = pool.submit(queue.claim)
         wait_for_a_lock(database)
         other_conn.commit()
-        assert claim.result(30).leases == []
+        assert claim.result(DEADLINE_S).leases == []
 
 
 def wait_for_a_lock(database: str) -> None:
@@ -64,8 +65,7 @@ def wait_for_a_lock(database: str) -> None:
             "SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database OR l.database IS NULL"
             " WHERE NOT l.granted AND d.datname = current_database()"
         )
-        while not watcher.execute(blocked_count_query).fetchone()[0]:
-            pass
+        until(lambda: watcher.execute(blocked_count_query).fetchone()[0])
 
 
 @pytest.mark.promise("suspects-survive-a-rollback")

@@ -11,6 +11,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S, NEVER_S
 
 from redrive import Redrive
 from redrive.app import JobSpec
@@ -57,6 +58,7 @@ def lock_row(conn: psycopg.Connection[Any], seq: int) -> None:
     conn.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [seq])
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-held-rows")
 def test_locked_row_does_not_block_extending_other_leases(database: str) -> None:
     with application(database) as app, psycopg.connect(database) as lock_holder:
@@ -79,6 +81,7 @@ def test_locked_row_does_not_block_extending_other_leases(database: str) -> None
         asyncio.run(main())
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-held-rows")
 def test_lock_on_one_jobs_row_does_not_block_recording_the_outcomes_of_other_jobs(database: str) -> None:
     with application(database) as app, psycopg.connect(database) as lock_holder:
@@ -159,6 +162,7 @@ def test_lease_from_a_claim_whose_database_response_was_lost_is_found_again_and_
             asyncio.run(main())
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-reconnects")
 def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever looks at the connection first: what was never sent is sent on another one."""
@@ -187,7 +191,7 @@ def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(
     kind: str, request: pytest.FixtureRequest, tmp_path: Any
 ) -> None:
     url = f"sqlite:///{tmp_path / 'ledger.db'}" if kind == "sqlite" else request.getfixturevalue("database")
-    with application(url, slots=4, drain_s=60) as app:
+    with application(url, slots=4, drain_s=NEVER_S) as app:
         app.enqueue_many([JobSpec("job", n, key=n) for n in range(40)])
         ledger: Any = app.ledger
 
@@ -239,5 +243,5 @@ def test_app_sends_the_postgres_notify_for_its_last_enqueue_before_closing(
             app.enqueue("job", key="notifies")
             listener.execute("LISTEN redrive")
             app.enqueue("job", key="too soon to notify")
-        notifications = list(listener.notifies(timeout=20, stop_after=1))
+        notifications = list(listener.notifies(timeout=DEADLINE_S, stop_after=1))
         assert notifications, "the end of a burst is not left unannounced"

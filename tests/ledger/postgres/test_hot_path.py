@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import queue
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Any
@@ -15,6 +14,7 @@ import pytest
 from tests.support.harness import JOB, LEASE, RETRYABLE, work
 from tests.support.reads_support import LedgerHarness
 from tests.support.services.threads import no_new_threads
+from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, AttemptCompletion, CompletionStatus, Lease
@@ -39,6 +39,7 @@ pytestmark = pytest.mark.slow
 FUNCTIONS = ("accept_2", "publish_2", "reserve_3", "close_2", "extend_3", "look_2")
 
 
+@pytest.mark.critical
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.parametrize("tenants", ["aaa", "aab"], ids=["one-tenant", "two-tenants"])
 def test_claim_skips_rows_locked_by_another_transaction(database: str, tenants: str) -> None:
@@ -53,6 +54,7 @@ def test_claim_skips_rows_locked_by_another_transaction(database: str, tenants: 
             harness.end(lease, DELIVERED)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("enqueue-not-hidden")
 def test_claim_takes_the_row_behind_a_locked_queue_head(database: str) -> None:
     with closing(LedgerHarness(f"{database}?notify=off")) as harness, psycopg.connect(database) as holder:
@@ -63,6 +65,7 @@ def test_claim_takes_the_row_behind_a_locked_queue_head(database: str) -> None:
         holder.rollback()
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-ambiguous-commit")
 def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: str) -> None:
     claim = "SELECT seq, fence, started_at FROM redrive.reserve_1(1, ARRAY[%s::bigint], '{0}', 1, 30000000, %s, %s)"
@@ -80,6 +83,7 @@ def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: 
         assert [row[0] for row in conn.execute(claim, [route, lost[2], True])] == seqs[2:], "nothing was lost: a claim"
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-ambiguous-commit", "claims-not-forgotten")
 def test_claim_after_a_reconnect_does_not_return_jobs_that_the_worker_already_received(database: str) -> None:
     """One claim may begin its leases at two moments: fresh work, and then, with the lock of its limit, a retry."""
@@ -119,14 +123,14 @@ def test_claim_after_a_reconnect_does_not_return_jobs_that_the_worker_already_re
         assert [lease.seq for lease in leases] == [retried, fresh]
         assert leases[0].started_at > leases[1].started_at, "the last is not the newest"
         next_seq = await enqueue("c", handler="other")
-        while conn.execute(terminate_sql).fetchall() != [(0,)]:
-            await asyncio.sleep(0.01)
+        await until_async(lambda: conn.execute(terminate_sql).fetchall() == [(0,)])
         assert [lease.seq for lease in await claim()] == [next_seq]
 
     with closing(PostgresLedger(url, "test")) as ledger, psycopg.connect(database, autocommit=True) as conn:
         asyncio.run(main(ledger, conn))
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-dedupe-race")
 def test_batch_locks_its_keys_in_sorted_order(database: str) -> None:
     """Else two batches with the same keys would each wait for the other. One that waits for its first key has none."""
@@ -140,7 +144,7 @@ def test_batch_locks_its_keys_in_sorted_order(database: str) -> None:
             def operation(tx: Tx, now: int) -> None:
                 accept.accept_each(tx, "test", [first], "library", "tests")
                 held.set()
-                assert may_commit.wait(10)
+                assert may_commit.wait(NEVER_S)
 
             harness.ledger.transact_sync(operation, "enqueue")
 
@@ -154,16 +158,13 @@ def test_batch_locks_its_keys_in_sorted_order(database: str) -> None:
         with ThreadPoolExecutor(2) as threads, psycopg.connect(database, autocommit=True) as conn:
             holder = threads.submit(hold)
             try:
-                assert held.wait(10)
+                assert held.wait(DEADLINE_S)
                 waiting = threads.submit(batch)
-                assert started.wait(10)
+                assert started.wait(DEADLINE_S)
                 blocked_query = (
                     "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
                 )
-                deadline = time.monotonic() + 10
-                while not conn.execute(blocked_query).fetchall():
-                    assert time.monotonic() < deadline, "it does not wait"
-                    time.sleep(0.01)
+                until(lambda: conn.execute(blocked_query).fetchall())
                 conn.execute("SET lock_timeout = '200ms'")
                 with conn.transaction(force_rollback=True):
                     (row,) = conn.execute(
@@ -174,8 +175,8 @@ def test_batch_locks_its_keys_in_sorted_order(database: str) -> None:
                 assert row == (99,)
             finally:
                 may_commit.set()
-            holder.result(10)
-            assert waiting.result(10) == [True, False]
+            holder.result(DEADLINE_S)
+            assert waiting.result(DEADLINE_S) == [True, False]
 
 
 def session_settings(tx: PsycopgTx) -> dict[str, str]:
@@ -183,6 +184,7 @@ def session_settings(tx: PsycopgTx) -> dict[str, str]:
     return {name: tx.conn.execute(f"SHOW {name}").fetchall()[0][0] for name in names}
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-limits")
 @pytest.mark.parametrize("pooled", ["off", "on"])
 def test_sessions_set_timeouts_and_synchronous_commit(database: str, pooled: str) -> None:
@@ -228,7 +230,7 @@ class BlockingWriter:
     def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         self.groups.append(([key for waiting in group for key in accept.keys_of(waiting.request)], notify))
         self.entered.set()
-        assert self.go_on.wait(10)
+        assert self.go_on.wait(NEVER_S)
         return []
 
     def write_aside(self, waiting: PendingWrite, notify: bool, brief: bool) -> bool:
@@ -257,22 +259,20 @@ def accept_request(*keys: str) -> EnqueueRequest:
     return EnqueueRequest("library", "tests", items)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-coalesced")
 def test_enqueue_requests_are_coalesced_unless_they_share_a_key() -> None:
     writer = BlockingWriter()
     coalescer = Coalescer(writer, None)
     with ThreadPoolExecutor(6) as threads:
         futures = [threads.submit(coalescer.submit, accept_request("first"), {})]
-        assert writer.entered.wait(10)
+        assert writer.entered.wait(DEADLINE_S)
         for keys in (["a"], ["b", "c"], ["b"], ["d"]):
             futures.append(threads.submit(coalescer.submit, accept_request(*keys), {}))
-            deadline = time.monotonic() + 10
-            while coalescer._queue.qsize() < len(futures) - 1:
-                assert time.monotonic() < deadline
-                time.sleep(0.001)
+            until(lambda: coalescer._queue.qsize() >= len(futures) - 1)
         writer.go_on.set()
         for future in futures:
-            future.result(10)
+            future.result(DEADLINE_S)
     coalescer.close()
     key_by_id = {identity.delivery_id("job", "acme", key): key for key in ("first", "a", "b", "c", "d")}
     assert [[key_by_id[key] for key in keys] for keys, _ in writer.groups] == [["first"], ["a", "b", "c"], ["b", "d"]]
@@ -285,7 +285,7 @@ def test_enqueue_fails_without_blocking_others_when_no_thread_can_start() -> Non
     coalescer = Coalescer(writer, None)
 
     def take(key: str) -> None:
-        asyncio.run(asyncio.wait_for(coalescer.submit_async(accept_request(key), {}), 10))
+        asyncio.run(asyncio.wait_for(coalescer.submit_async(accept_request(key), {}), DEADLINE_S))
 
     with no_new_threads(), pytest.raises(RuntimeError, match="can't start new thread"):
         take("a")
@@ -314,7 +314,7 @@ def test_claim_and_listen_recover_after_a_thread_start_failure(database: str) ->
         assert claim() == []
         notified = threading.Event()
         ledger.subscribe(notified.set)
-        assert notified.wait(10)
+        assert notified.wait(DEADLINE_S)
 
 
 @pytest.mark.promise("postgres-notify-hint")
@@ -325,7 +325,7 @@ def test_notify_suppressed_by_enqueue_throttling_is_sent_after_a_delay() -> None
     coalescer.submit(accept_request("a"), {})
     assert not woken.is_set(), "the first one carries its own"
     coalescer.submit(accept_request("b"), {})
-    assert woken.wait(10)
+    assert woken.wait(DEADLINE_S)
     coalescer.close()
     assert [notify for _, notify in writer.groups] == [True, False]
 
@@ -373,13 +373,13 @@ def test_listener_reconnects_after_losing_its_connection(database: str) -> None:
         listener = Listener(PostgresUrl.parse(database), lambda: notifications.put(None), ())
         listener.start()
         try:
-            notifications.get(timeout=10)  # it listens
+            notifications.get(timeout=DEADLINE_S)  # it listens
             conn.execute(
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database()"
                 " AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
             )
-            notifications.get(timeout=10)  # it listens again, and looks for what it missed
+            notifications.get(timeout=DEADLINE_S)  # it listens again, and looks for what it missed
             conn.execute("NOTIFY redrive")
-            notifications.get(timeout=10)
+            notifications.get(timeout=DEADLINE_S)
         finally:
             listener.stop()

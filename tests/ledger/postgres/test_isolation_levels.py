@@ -9,10 +9,10 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.engine_support import DEADLINE_S, FAST, assert_verified, attempt_outcomes, drain
+from tests.support.engine_support import FAST, assert_verified, attempt_outcomes, drain
 from tests.support.postgres_callers import application, count, ledger, query
 from tests.support.services.postgres import PostgresServer
-from tests.support.services.process import wait_until
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Context, TransactionTooLong
 from redrive.worker.heartbeat import Heartbeat
@@ -46,9 +46,10 @@ def wait_for_heartbeats(url: str, number: int) -> None:
         times.add(query(url, "SELECT max(seen_at) FROM redrive.worker")[0][0])
         return len(times) > number
 
-    wait_until("the worker sent heartbeats", has_enough, timeout_s=DEADLINE_S)
+    until(has_enough, description="the worker sent heartbeats")
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
 def test_completion_at_the_end_of_a_long_transaction_fails_once_and_names_the_level(url: str, level: str) -> None:
     errors: list[TransactionTooLong] = []
@@ -72,6 +73,7 @@ def test_completion_at_the_end_of_a_long_transaction_fails_once_and_names_the_le
         assert_verified(app)
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
 def test_completion_at_the_start_lets_a_transaction_outlast_the_lease(
     url: str, level: str, monkeypatch: pytest.MonkeyPatch
@@ -94,6 +96,7 @@ def test_completion_at_the_start_lets_a_transaction_outlast_the_lease(
         assert_verified(app)
 
 
+@pytest.mark.alone
 def test_long_read_committed_transaction_completes_at_its_end(url: str) -> None:
     with application(url, worker=SHORT_LEASES) as app:
 
@@ -125,6 +128,7 @@ def test_short_transaction_that_overlaps_a_renewal_is_retried(url: str) -> None:
         assert count(url, "mine") == 1
 
 
+@pytest.mark.critical
 def test_overlapping_serializable_jobs_on_a_small_ledger_do_not_conflict(url: str) -> None:
     all_begun, turn = threading.Barrier(4, timeout=DEADLINE_S), threading.Lock()
     with application(url, worker=WorkerSettings(slots=4, lease_s=90)) as app:

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from tests.support.cli_rig import until
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import UNIQUE, JobSpec, Redrive
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
@@ -87,16 +87,18 @@ def test_batch_enqueue_waits_for_an_uncommitted_enqueue_with_the_same_idempotenc
         jobs = thread.submit(app.enqueue_many, specs)
         until(lambda: app.ledger._coalescer._blocked_count)  # it has fallen back to one statement, which waits
         holder.commit()
-        assert [job.created for job in jobs.result(30)] == [True] * (LARGE_BATCH - 1) + [False]
+        assert [job.created for job in jobs.result(DEADLINE_S)] == [True] * (LARGE_BATCH - 1) + [False]
     assert delivery_count(app) == LARGE_BATCH
 
 
+@pytest.mark.critical
 def test_concurrent_batches_in_opposite_orders_create_each_job_once(app):
     with ThreadPoolExecutor(2) as threads:
         results = list(threads.map(app.enqueue_many, [batch(), batch()[::-1]]))
     assert sum(job.created for jobs in results for job in jobs) == delivery_count(app) == LARGE_BATCH
 
 
+@pytest.mark.critical
 def test_batch_commit_may_wait_longer_than_the_lock_timeout_of_one_chunk(app, database):
     """A deferred trigger stands in for the lock that serializes commits with NOTIFY."""
     with psycopg.connect(database, autocommit=True) as conn, ThreadPoolExecutor(1) as thread:
@@ -110,5 +112,5 @@ def test_batch_commit_may_wait_longer_than_the_lock_timeout_of_one_chunk(app, da
         waited = "SELECT 1 FROM pg_stat_activity WHERE query = 'COMMIT' AND wait_event = 'advisory'"
         until(lambda: jobs.done() or conn.execute(waited + " AND now() - query_start > '200 ms'").fetchall())
         conn.execute("SELECT pg_advisory_unlock(7)")
-        assert len(jobs.result(30)) == LARGE_BATCH
+        assert len(jobs.result(DEADLINE_S)) == LARGE_BATCH
         conn.execute("DROP FUNCTION redrive.wait CASCADE")

@@ -13,6 +13,7 @@ import pytest
 from tests.ledger.postgres.migration_support import dump, patch_migrations, psql, query
 from tests.ledger.postgres.postgres_child import start, together
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import DEADLINE_S
 
 from redrive import __version__
 from redrive.errors import (
@@ -33,6 +34,8 @@ from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.tx import PsycopgTx
+
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
 ENVIRONMENT = "test"
 ALL = migrate.migrations()
@@ -370,7 +373,7 @@ def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.Monk
             pytest.fail("it did not wait")
         assert opening.create(f"{database}?schema=another", ENVIRONMENT), "another schema's need not wait"
         lock_holder.execute("COMMIT")
-        migrator.join(30)
+        migrator.join(DEADLINE_S)
     assert results == [[ADDING]]
 
 

@@ -13,7 +13,7 @@ import pytest
 from tests.ledger.postgres.migration_support import dump, patch_migrations, psql, query
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
-from tests.support.services.process import wait_until
+from tests.support.waiting import until
 
 from redrive import Policy, Redrive
 from redrive.errors import Conflict, LedgerBusy, LedgerError, LedgerVersion
@@ -22,7 +22,12 @@ from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import install, migrate
 from redrive.ledger.postgres.migration_file import divide, split_statements
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("online-migrations")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.real_migrations,
+    pytest.mark.critical,
+    pytest.mark.promise("online-migrations"),
+]
 
 ENVIRONMENT = "development"
 ALL = migrate.migrations()
@@ -197,7 +202,7 @@ def test_index_is_built_beside_writers_and_rebuilt_after_a_kill(database: str, u
     upgrade(INDEX)
     validity = "SELECT indisvalid FROM pg_index WHERE indexrelid = 'redrive.identity_by_age'::regclass"
     with writing(database, "identity"), migrating(database) as (result, _):
-        wait_until("the build waits", lambda: bool(query(database, WAITING_BUILDS)), timeout_s=60)
+        until(lambda: bool(query(database, WAITING_BUILDS)), description="the build waits")
         query(database, "BEGIN; LOCK TABLE redrive.identity IN ROW EXCLUSIVE MODE NOWAIT; COMMIT")
         query(database, f"SELECT pg_terminate_backend(pid) FROM ({WAITING_BUILDS}) AS builds")
         with pytest.raises(LedgerError):
@@ -214,9 +219,9 @@ def test_migration_continues_beside_the_index_build_of_a_killed_one(
     waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
     with ThreadPoolExecutor(1) as executor, writing(database, "identity") as application:
         executor.submit(query, database, "CREATE INDEX CONCURRENTLY identity_by_age ON redrive.identity (first_seen)")
-        wait_until("the build waits", lambda: query(database, waiting) == [(1,)], timeout_s=60)
+        until(lambda: query(database, waiting) == [(1,)], description="the build waits")
         with migrating(database) as (result, _):
-            wait_until("the migration waits", lambda: query(database, waiting) == [(2,)], timeout_s=60)
+            until(lambda: query(database, waiting) == [(2,)], description="the migration waits")
             application.commit()
             assert result.result(60) == [INDEX]
 
@@ -341,11 +346,11 @@ def test_logical_replication_survives_creation_and_upgrade_when_the_hint_is_foll
             opening.create(publisher, ENVIRONMENT, allow_published=True)
             query(subscriber, "ALTER SUBSCRIPTION warehouse REFRESH PUBLICATION")
             copying = "SELECT 1 FROM pg_subscription_rel WHERE srsubstate NOT IN ('r', 's')"
-            wait_until("the new tables are copied", lambda: not query(subscriber, copying), timeout_s=300)  # noqa: B023
+            until(lambda: not query(subscriber, copying), 300, description="the new tables are copied")  # noqa: B023
         with Redrive(publisher) as app:
             app.enqueue("work", 1, key="1", policy=Policy(), allow_unknown=True)
         query(publisher, "INSERT INTO orders VALUES (1)")
-        wait_until("the order arrives", lambda: bool(query(subscriber, "SELECT id FROM orders")), timeout_s=60)
+        until(lambda: bool(query(subscriber, "SELECT id FROM orders")), description="the order arrives")
         for table in ("schema_migration", "delivery"):
             assert sorted(query(subscriber, f"TABLE redrive.{table}")) == sorted(
                 query(publisher, f"TABLE redrive.{table}")

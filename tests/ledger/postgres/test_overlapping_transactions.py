@@ -9,8 +9,8 @@ from contextlib import closing
 from typing import Any, TypeVar
 
 import pytest
-from tests.support.cli_rig import until
 from tests.support.reads_support import ROUTES, LedgerHarness
+from tests.support.waiting import until
 
 from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.gates import Gate, GateKind
@@ -22,7 +22,7 @@ from redrive.operations.pausing import Pausing
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 First = TypeVar("First")
 Second = TypeVar("Second")

@@ -287,6 +287,8 @@ def test_resumed_task_runs_in_every_pool_and_priority(database: str, monkeypatch
 
 
 @pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.real_migrations
 @pytest.mark.full_except("waiting")
 @pytest.mark.parametrize("state", ["waiting", "expired"])
 def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path: Path, state: str) -> None:

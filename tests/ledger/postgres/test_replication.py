@@ -14,7 +14,7 @@ import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.failover_rig import make_synchronous, replicated, two_hosts
 from tests.support.services.postgres import PostgresServer
-from tests.support.services.process import wait_until
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Policy, Redrive
 from redrive.errors import LedgerCorrupt, LedgerUnavailable
@@ -61,10 +61,10 @@ def test_url_that_lists_the_standby_first_reaches_the_primary(pair: Pair, form: 
         assert app.enqueue("job", key=form, policy=Policy(), allow_unknown=True).created
         notified = threading.Event()
         app.ledger.subscribe(notified.set)
-        assert notified.wait(30)  # the listener has connected
+        assert notified.wait(DEADLINE_S)  # the listener has connected
         notified.clear()
         ok("enqueue", "job", "--unique", "--allow-unknown", "--default-policy", env={"REDRIVE_LEDGER": url})
-        assert notified.wait(30)
+        assert notified.wait(DEADLINE_S)
 
 
 def test_explicit_target_session_attrs_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -142,7 +142,7 @@ def test_commit_without_a_response_succeeds_only_if_the_new_primary_has_it(fate:
         with ThreadPoolExecutor(1) as thread:
             commit = thread.submit(app.ledger.transact_sync, operation, "maintenance")
             waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-            wait_until("the commit waits", lambda: primary.value(waiting))
+            until(lambda: primary.value(waiting), description="the commit waits")
             if fate == "replicated":
                 standby.wait_for(primary)
             standby.promote()
@@ -163,6 +163,6 @@ def test_check_fails_while_commits_wait_for_an_absent_standby(pair: Pair) -> Non
     configured = primary.value("SHOW synchronous_standby_names")
     primary.set("synchronous_standby_names", "absent")
     try:
-        wait_until("the check fails", lambda: check(primary.url())["replication"]["state"] == "failed")
+        until(lambda: check(primary.url())["replication"]["state"] == "failed", description="the check fails")
     finally:
         primary.set("synchronous_standby_names", configured)

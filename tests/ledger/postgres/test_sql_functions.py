@@ -11,7 +11,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.ledger.sql_rig import Ledger, open_sql_ledger
-from tests.support.services.process import wait_until
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
@@ -140,6 +140,7 @@ def test_sql_enqueue_follows_the_callers_transaction(ledger: Ledger) -> None:
     assert ledger.row("SELECT payload FROM redrive.delivery") == (b"1",)
 
 
+@pytest.mark.critical
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize(("end", "decided"), [("COMMIT", "duplicate"), ("ROLLBACK", "created")])
 @pytest.mark.full_except("COMMIT-duplicate")
@@ -154,9 +155,9 @@ def test_sql_enqueue_waits_for_an_open_transaction_with_the_same_key(
         later = pool.submit(lambda: other_conn.execute(call).fetchall())
         with psycopg.connect(database, autocommit=True) as watcher:
             waits = "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = %s"
-            wait_until("the second one waits", lambda: watcher.execute(waits, [pid]).fetchone() == (True,))
+            until(lambda: watcher.execute(waits, [pid]).fetchone() == (True,), description="the second one waits")
         ledger.conn.execute(end)
-        assert later.result(timeout=20) == [(decided,)]
+        assert later.result(timeout=DEADLINE_S) == [(decided,)]
     assert ledger.count() == 1
 
 
@@ -208,7 +209,7 @@ def test_sql_enqueue_notifies_workers_only_when_the_notify_setting_is_on(ledger:
             ledger.row("SELECT * FROM redrive.publish('a', '1', '1')")
         ledger.conn.execute("NOTIFY redrive, 'last'")
         payloads = []
-        for notice in listener.notifies(timeout=10):
+        for notice in listener.notifies(timeout=DEADLINE_S):
             payloads.append(notice.payload)
             if notice.payload == "last":
                 break

@@ -14,6 +14,7 @@ from tests.support.harness import DELIVERED, JOB, LEASE, PATIENT, RETRYABLE
 from tests.support.reads_support import LedgerHarness
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
@@ -140,6 +141,7 @@ def test_handlers_without_jobs_add_few_buffer_reads_to_claiming_jobs_of_several_
     assert reads[2] <= reads[1] + 15
 
 
+@pytest.mark.critical
 @pytest.mark.promise("enqueue-not-hidden")
 def test_claim_skips_a_locked_job_when_each_tenant_has_only_one(traffic: Traffic, database: str) -> None:
     locked, free = traffic.enqueue(), traffic.enqueue(tenant="other")
@@ -270,7 +272,7 @@ def listen(traffic: Traffic) -> None:
             loop.call_soon_threadsafe(is_connected.set)
 
         unsubscribe = traffic.harness.ledger.subscribe(on_notification)
-        await asyncio.wait_for(is_connected.wait(), 30)
+        await asyncio.wait_for(is_connected.wait(), DEADLINE_S)
         unsubscribe()
 
     asyncio.run(connected())
@@ -312,7 +314,7 @@ def test_worker_delays_but_does_not_ignore_the_next_notification_after_another_w
         waiting = asyncio.create_task(mechanism.wait([JOB], 600))
         await asyncio.sleep(0)
         assert not waiting.done()
-        await asyncio.wait_for(waiting, 30)
+        await asyncio.wait_for(waiting, DEADLINE_S)
 
     asyncio.run(main())
 

@@ -11,10 +11,11 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.engine_support import DEADLINE_S, idle_worker, until
+from tests.support.engine_support import idle_worker
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import ConfigError, Context, Redrive, WorkerSettings
 from redrive.ledger.opening import redact_url
@@ -56,6 +57,7 @@ def take_senders(listener: Connection) -> list[int]:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("postgres-notify-hint")
 def test_overlapping_transactions_each_notify_when_they_commit(app: Redrive, listener: Connection) -> None:
     with psycopg.connect(app.url) as first, psycopg.connect(app.url) as second:
@@ -143,10 +145,10 @@ def test_worker_behind_a_pooler_is_woken_through_the_listen_address(
 
         async def main() -> None:
             async with idle_worker(worker):
-                await until(lambda: worker.ledger._notifier.notification_count)
+                await until_async(lambda: worker.ledger._notifier.notification_count)
                 with psycopg.connect(url.partition("?")[0]) as conn:
                     producer.enqueue("job", "woken", key=1, connection=conn)
-                await until(lambda: payloads and worker.ledger._notifier.notification_count > 1)
+                await until_async(lambda: payloads and worker.ledger._notifier.notification_count > 1)
                 assert worker.ledger.url.pooled
                 assert worker.ledger._transactions.connections.lender is None
 
@@ -172,16 +174,16 @@ def test_listening_worker_finds_a_job_that_was_not_announced(
 
         async def main() -> None:
             async with idle_worker(worker):
-                await until(lambda: notifier.notification_count and worker.ledger._poller._watches)
+                await until_async(lambda: notifier.notification_count and worker.ledger._poller._watches)
                 if listener_state == "lent":
                     assert notifier._listener.lend(DEADLINE_S)
                     stack.callback(notifier._listener.take_back)
                 elif listener_state == "lost":
                     proxy.refuse(True)
                     proxy.cut_all()
-                    await until(lambda: not notifier.listening)
+                    await until_async(lambda: not notifier.listening)
                 producer.enqueue("job", "polled", key=1)
-                await until(lambda: payloads)
+                await until_async(lambda: payloads)
 
         asyncio.run(main())
 

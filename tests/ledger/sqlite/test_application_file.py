@@ -97,6 +97,7 @@ def test_application_collations_and_user_version_are_left_alone(app: Redrive, sh
         query(path, f"PRAGMA user_version = {version}")
 
 
+@pytest.mark.real_migrations
 @pytest.mark.promise("ledger-beside-tables")
 @pytest.mark.parametrize(
     ("statement", "expected_name"),
@@ -125,6 +126,7 @@ def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: s
     assert [path.name for path in shop.parent.iterdir()] == ["shop.db"]
 
 
+@pytest.mark.real_migrations
 @pytest.mark.promise("ledger-beside-tables")
 def test_upgrade_fails_if_a_new_ledger_table_has_the_name_of_an_application_table(
     shop: Path, monkeypatch: pytest.MonkeyPatch
@@ -141,6 +143,7 @@ def test_upgrade_fails_if_a_new_ledger_table_has_the_name_of_an_application_tabl
         assert len(app.init()) == len(migrations) - 2
 
 
+@pytest.mark.real_migrations
 def test_printed_migration_sql_works_in_a_sqlite_file_with_application_tables(shop: Path) -> None:
     text = opening.migration_script(f"sqlite:///{shop}", "development")
     with contextlib.closing(sqlite3.connect(shop)) as conn:
@@ -152,6 +155,7 @@ def test_printed_migration_sql_works_in_a_sqlite_file_with_application_tables(sh
 
 
 @pytest.mark.slow
+@pytest.mark.real_migrations
 def test_only_the_init_command_creates_ledger_tables_in_an_application_database(
     shop: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

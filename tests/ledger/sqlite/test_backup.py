@@ -10,13 +10,17 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import APP, call, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import APP, call, ok, run, spawn, wait_for_exit
 from tests.support.services.postgres import PostgresServer
+from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.ledger.integrity.verify import verify
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
+
+SHORT_LEASE = ("--lease", "1s", "--reap", "50ms")
+"""The copy's leases must expire before its work can finish."""
 
 
 @pytest.fixture(autouse=True)
@@ -38,12 +42,13 @@ def delivery_counts(ledger: str) -> tuple[int, int]:
     return status["accepted"]["count"], status["dispositions"]["delivered"]["count"]
 
 
+@pytest.mark.alone
 @pytest.mark.promise("backup")
 def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Path) -> None:
     ok("init")
     with Redrive("sqlite:///redrive.db") as app:
         enqueue(app, 300)
-        worker = spawn("worker", "--app", "shop:app", "--slots", "2", cwd=folder)
+        worker = spawn("worker", "--app", "shop:app", "--slots", "2", *SHORT_LEASE, cwd=folder)
         try:
             until(lambda: delivery_counts("sqlite:///redrive.db")[1])
             assert ok("backup", "copy.db").out == "copied the ledger to copy.db\n"
@@ -61,7 +66,7 @@ def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Pat
     for name in ("redrive.db-wal", "redrive.db-shm"):
         (folder / name).unlink(missing_ok=True)
     shutil.move("copy.db", "redrive.db")
-    assert call("up", "--app", "shop:app", "--until-idle", cwd=folder).code == 0
+    assert call("up", "--app", "shop:app", "--until-idle", *SHORT_LEASE, cwd=folder).code == 0
     assert delivery_counts("sqlite:///redrive.db") == (300, 300)
     ok("verify")
 

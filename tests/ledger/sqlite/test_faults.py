@@ -27,6 +27,7 @@ from tests.support.harness import (
     work,
 )
 from tests.support.sqlite_subject import SqliteSubject, accept, all_rows, close, closing_of, open_sqlite, reserve
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain import identity
 from redrive.domain.delivery import CompletionStatus, EnqueueResult, NewDelivery
@@ -244,12 +245,12 @@ def test_full_disk_in_a_group_commit_reports_each_result_correctly(subject: Sqli
     def accepting(item: NewDelivery) -> Future[list[EnqueueResult]]:
         return subject.writer.submit(lambda tx, now: enqueue.accept(tx, now, [item], path="", producer=""), "enqueue")
 
-    subject.writer.submit(lambda tx, now: queued.wait(10), "wait")
+    subject.writer.submit(lambda tx, now: queued.wait(DEADLINE_S), "wait")
     futures = [accepting(work(key, payload=payloads[key])) for key in keys]
     queued.set()
     succeeded = {}
     for key, future in zip(keys, futures, strict=True):
-        error = future.exception(10)
+        error = future.exception(DEADLINE_S)
         assert error is None or isinstance(error, LedgerFull)
         succeeded[key] = error is None
     stored = {row[0] for row in subject.read_sync(lambda tx: tx.rows("SELECT key FROM delivery"))}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import threading
 
+from tests.support.waiting import DEADLINE_S
+
 from redrive import Redrive
 from redrive.ledger.sqlite import writer
 
@@ -13,7 +15,7 @@ def test_poll_that_finds_no_work_triggers_no_fault_injection_point_in_a_shared_t
     reached, started, queued = [], threading.Event(), threading.Event()
 
     async def commit_together(run):
-        blocker = asyncio.ensure_future(run(lambda tx, now: (started.set(), queued.wait(30)), "reserve"))
+        blocker = asyncio.ensure_future(run(lambda tx, now: (started.set(), queued.wait(DEADLINE_S)), "reserve"))
         assert await asyncio.to_thread(started.wait, 30)
         group = asyncio.gather(run(lambda tx, now: now, "reap"), run(lambda tx, now: now, "close"))
         await asyncio.sleep(0)  # lets both operations join the queue

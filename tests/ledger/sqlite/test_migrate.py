@@ -20,6 +20,8 @@ from redrive.ledger.sqlite.connect import connect
 from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.tx import RawTx
 
+pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+
 FIRST = migrate.migrations()[0]
 ADDING = SchemaMigration(2, "adding", "-- A step that only adds.\nCREATE TABLE added (a INTEGER) STRICT;\n")
 BREAKING = SchemaMigration(2, "breaking", "-- breaking\nCREATE TABLE broken (a INTEGER) STRICT;\n")

@@ -6,7 +6,6 @@ import os
 import shutil
 import sqlite3
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -15,6 +14,7 @@ import pytest
 from tests.ledger.sqlite.sqlite_child import start, together
 from tests.support.harness import work
 from tests.support.sqlite_subject import ENVIRONMENT, url
+from tests.support.waiting import until
 
 from redrive.errors import (
     ConfigError,
@@ -31,6 +31,8 @@ from redrive.ledger.sqlite import connect as connecting
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.connect import APPLICATION_ID, connect, path_of
 from redrive.ledger.sqlite.ledger import SqliteLedger, create
+
+pytestmark = pytest.mark.real_migrations
 
 NOBODY = 65534
 
@@ -159,6 +161,7 @@ def short_busy_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("ledger-locked")
 @pytest.mark.usefixtures("short_busy_timeout")
 def test_locked_ledger_raises_busy_and_works_once_unlocked(tmp_path: Path) -> None:
@@ -274,10 +277,8 @@ def test_os_users_sharing_the_sqlite_file_through_a_group_can_both_checkpoint_th
             child.stdin.write("go\n")
             child.stdin.flush()
             children.append(child)
-            deadline = time.monotonic() + 20
-            while not stop_file.with_name(f"stay.{os.geteuid() if user is None else user}").exists():
-                assert time.monotonic() < deadline, "it could not use the ledger, or not checkpoint"
-                time.sleep(0.01)
+            signal_file = stop_file.with_name(f"stay.{os.geteuid() if user is None else user}")
+            until(signal_file.exists, description="the child has used the ledger and made a checkpoint")
             side_files = {path.name: path.stat() for path in plain_folder.glob("ledger.db-*")}
             assert {(stat.st_gid, stat.st_mode & 0o777) for stat in side_files.values()} == {(group, 0o660)}, side_files
     finally:

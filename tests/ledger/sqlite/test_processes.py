@@ -10,6 +10,7 @@ import pytest
 from tests.ledger.sqlite.sqlite_child import start, together
 from tests.support.harness import JOB, LEASE, HostClock, ManualTime, work
 from tests.support.sqlite_subject import ENVIRONMENT, open_sqlite, url
+from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.ports import LaneDemand
@@ -23,6 +24,7 @@ from redrive.ledger.sqlite.tx import RawTx
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 @pytest.mark.promise("duplicates-none-without-faults", "ledger-many-processes")
 def test_three_processes_execute_each_of_two_thousand_deliveries_once(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
@@ -87,12 +89,12 @@ def test_duplicate_enqueue_waits_for_the_first_and_succeeds_if_it_rolls_back(tmp
     for thread in threads:
         thread.start()
     for event in writing:
-        assert event.wait(10)
+        assert event.wait(DEADLINE_S)
     assert decided == [], "they wait: nobody can say yet"
     holder.execute("ROLLBACK")
     holder.close()
     for thread in threads:
-        thread.join(30)
+        thread.join(DEADLINE_S)
     assert sorted(decided) == ["created", *["duplicate"] * 4]
     for ledger in (subject, *other_ledgers):
         ledger.close()

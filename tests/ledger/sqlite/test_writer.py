@@ -16,6 +16,7 @@ import pytest
 from tests.support.harness import JOB, LEASE, Fault, HostClock, ManualTime, work
 from tests.support.services.threads import no_new_threads
 from tests.support.sqlite_subject import SqliteSubject, open_sqlite
+from tests.support.waiting import DEADLINE_S, NEVER_S
 
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerError
@@ -54,19 +55,19 @@ def one_group(subject: SqliteSubject) -> Iterator[list[str]]:
 
     def wait() -> None:
         entered.set()
-        assert leave.wait(10)
+        assert leave.wait(NEVER_S)
 
     def block(tx: RawTx, now: int) -> None:
         tx.conn.set_trace_callback(traced.append)
         tx.after_commit.append(wait)
 
     blocked = subject.writer.submit(block, "block")
-    assert entered.wait(10)
+    assert entered.wait(DEADLINE_S)
     yield traced
     last = subject.writer.submit(lambda tx, now: tx.after_commit.append(lambda: tx.conn.set_trace_callback(None)), "x")
     leave.set()
-    blocked.result(10)
-    last.exception(10)  # waits for the group, which may fail
+    blocked.result(DEADLINE_S)
+    last.exception(DEADLINE_S)  # waits for the group, which may fail
 
 
 def keys(subject: SqliteSubject) -> list[str]:
@@ -79,10 +80,10 @@ def test_failing_operation_in_a_group_commit_rolls_back_only_itself(subject: Sql
         futures = [
             subject.writer.submit(failing(f"k{n}") if n in (0, 3) else accepting(f"k{n}"), "enqueue") for n in range(6)
         ]
-    seqs = [f.result(10) for n, f in enumerate(futures) if n not in (0, 3)]
+    seqs = [f.result(DEADLINE_S) for n, f in enumerate(futures) if n not in (0, 3)]
     for n in (0, 3):
         with pytest.raises(Fault):
-            futures[n].result(10)
+            futures[n].result(DEADLINE_S)
     assert keys(subject) == ["k1", "k2", "k4", "k5"]
     assert len(set(seqs)) == 4
     assert traced.count("COMMIT") == 2, "the one that opened the group, and all six together"
@@ -93,10 +94,10 @@ def test_database_error_in_one_operation_does_not_affect_the_rest_of_a_group_com
         empty_delete = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity WHERE seq = 1"), "x")
         enqueued = subject.writer.submit(accepting("k"), "enqueue")
         refused_delete = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity"), "x")
-    assert empty_delete.result(10) == 0
-    assert enqueued.result(10) == 1
+    assert empty_delete.result(DEADLINE_S) == 0
+    assert enqueued.result(DEADLINE_S) == 1
     with pytest.raises(LedgerError, match="identity is insert-only"):
-        refused_delete.result(10)
+        refused_delete.result(DEADLINE_S)
     assert keys(subject) == ["k"]
 
 
@@ -125,9 +126,9 @@ def test_a_result_is_handed_back_only_after_its_commit(subject: SqliteSubject) -
             done_early.append(first.done())
 
         second = subject.writer.submit(look, "look")
-    second.result(10)
+    second.result(DEADLINE_S)
     assert done_early == [False]
-    assert first.result(10) == 1
+    assert first.result(DEADLINE_S) == 1
 
 
 def test_operations_queued_during_a_transaction_share_its_commit(subject: SqliteSubject) -> None:
@@ -139,9 +140,9 @@ def test_operations_queued_during_a_transaction_share_its_commit(subject: Sqlite
         late.extend(subject.writer.submit(operation, "enqueue") for operation in (failing("b"), accepting("c")))
         return accepting("a")(tx, now)
 
-    subject.writer.submit(first, "enqueue").result(10)
-    late[1].result(10)
-    assert isinstance(late[0].exception(10), Fault)
+    subject.writer.submit(first, "enqueue").result(DEADLINE_S)
+    late[1].result(DEADLINE_S)
+    assert isinstance(late[0].exception(DEADLINE_S), Fault)
     assert (traced.count("COMMIT"), keys(subject)) == (1, ["a", "c"])
 
 
@@ -156,7 +157,7 @@ def test_failed_group_commit_fails_every_operation_in_it(subject: SqliteSubject)
         ]
     for future in futures:
         with pytest.raises(LedgerError, match="disk I/O error"):
-            future.result(10)
+            future.result(DEADLINE_S)
     assert keys(subject) == []
     assert subject.transact_sync(accepting("a")) == 1, "and the writer goes on"
 
@@ -207,7 +208,7 @@ def test_a_future_that_was_cancelled_does_not_stop_the_writer(subject: SqliteSub
 def test_a_writer_whose_thread_could_not_be_started_starts_with_the_next_operation(subject: SqliteSubject) -> None:
     with no_new_threads(), pytest.raises(RuntimeError, match="can't start new thread"):
         subject.writer.submit(accepting("a"), "enqueue")
-    assert subject.writer.submit(accepting("b"), "enqueue").result(10) == 1
+    assert subject.writer.submit(accepting("b"), "enqueue").result(DEADLINE_S) == 1
     assert keys(subject) == ["b"]
 
 

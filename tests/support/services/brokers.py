@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Self
 
 from tests.support.services.needs import required
-from tests.support.services.process import ServiceFailed, accepts, fast_temp_dir, free_port, wait_until
+from tests.support.services.process import ServiceFailed, accepts, fast_temp_dir, free_port
+from tests.support.waiting import until
 
 AWS_ENVIRONMENT = {
     "AWS_ACCESS_KEY_ID": "testing",
@@ -51,7 +52,7 @@ class BrokerServer:
         while self._processes:
             with self._processes.pop() as process, contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
-        wait_until("the broker's port is closed", lambda: not accepts(self.port), timeout_s=60)
+        until(lambda: not accepts(self.port), description="the broker's port is closed")
 
     def restart(self) -> None:
         """Crash the server and start it again."""
@@ -71,7 +72,7 @@ class BrokerServer:
                 start_new_session=True,
             )
         self._processes.append(process)
-        wait_until(f"{command[0]} listens", lambda: process.poll() is not None or accepts(port), timeout_s=240)
+        until(lambda: process.poll() is not None or accepts(port), 240, description=f"{command[0]} listens")
         if process.poll() is not None:
             raise ServiceFailed(f"{command[0]} exited:\n{log.read_text(errors='replace')[-4000:]}")
 

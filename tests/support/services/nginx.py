@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from tests.support.cli_rig import command, environment
 from tests.support.services.needs import required
-from tests.support.services.process import ServiceFailed, accepts, free_port, wait_until
+from tests.support.services.process import ServiceFailed, accepts, free_port
+from tests.support.waiting import until
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples" / "deploy"
 MAIN = """
@@ -108,7 +109,7 @@ def _serving(arguments: Sequence[str], port: int, log: Path, **variables: str) -
             stderr=output,
         )
     try:
-        wait_until(f"{arguments} listens", lambda: process.poll() is not None or accepts(port), timeout_s=60)
+        until(lambda: process.poll() is not None or accepts(port), description=f"{arguments} listens")
         if process.poll() is not None:
             raise ServiceFailed(f"{arguments} did not start:\n{log.read_text()}")
         yield

@@ -23,8 +23,8 @@ from tests.support.services.process import (
     private_folder,
     service_environment,
     service_identity,
-    wait_until,
 )
+from tests.support.waiting import WaitTimedOut, until
 
 PORTS_TRIED = 5
 
@@ -114,8 +114,8 @@ class PgBouncer:
                 **service_identity(),
             )
         try:
-            wait_until("pgbouncer accepts", lambda: process.poll() is not None or accepts(self.port))
-        except ServiceFailed as error:
+            until(lambda: process.poll() is not None or accepts(self.port), description="pgbouncer accepts")
+        except WaitTimedOut as error:
             self.stop()
             raise ServiceFailed(f"{error}\n{self.log()}") from None
         if process.poll() is not None:

@@ -25,8 +25,8 @@ from tests.support.services.process import (
     is_linux,
     private_folder,
     run,
-    wait_until,
 )
+from tests.support.waiting import until
 
 StopMode = Literal["smart", "fast", "immediate"]
 PORTS_TRIED = 5
@@ -145,12 +145,14 @@ class PostgresServer:
         """Wait until this standby has replayed everything that ``primary`` has committed."""
         position = primary.value("SELECT pg_current_wal_flush_lsn()::text")
         replayed = "SELECT pg_last_wal_replay_lsn() >= %s::pg_lsn"
-        wait_until("the standby caught up", lambda: self.value(replayed, position), timeout_s=60)
+        until(lambda: self.value(replayed, position), description="the standby caught up")
 
     def stop_following(self) -> None:
         """Disconnect this standby from its primary, so that it misses all later commits."""
         self.set("primary_conninfo", "")
-        wait_until("the standby disconnected", lambda: not self.value("SELECT count(*) FROM pg_stat_wal_receiver"))
+        until(
+            lambda: not self.value("SELECT count(*) FROM pg_stat_wal_receiver"), description="the standby disconnected"
+        )
 
     def promote(self) -> None:
         """Make this standby a primary."""
@@ -260,7 +262,7 @@ class PostgresServer:
         with self.connect() as connection:
             connection.execute("SELECT pg_reload_conf()")
         # A new session starts with what the main process had read by then.
-        wait_until("the configuration was read again", lambda: self._config_load_time() > before)
+        until(lambda: self._config_load_time() > before, description="the configuration was read again")
 
     def require_password(self, role: str, password: str) -> None:
         """Give an existing role a new password, and refuse its logins over TCP without that password."""
@@ -294,7 +296,7 @@ class PostgresServer:
                 remaining = connection.execute("SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)", [pids]).fetchone()
                 return remaining is None
 
-            wait_until("the sessions ended", all_ended)
+            until(all_ended, description="the sessions ended")
         return len(pids)
 
     def log(self) -> str:

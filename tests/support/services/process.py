@@ -9,13 +9,11 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TypedDict
 
 COMMAND_TIMEOUT_S = 60.0
-POLL_S = 0.01
 MIN_FREE_BYTES = 4 * 2**30
 """Bytes. A whole run needs less than a quarter."""
 
@@ -121,15 +119,6 @@ def run(command: Sequence[str | os.PathLike[str]], *, timeout_s: float = COMMAND
             raise ServiceFailed(f"{command[0]} was not done within {timeout_s:g} s:\n{text}") from None
         output.seek(0)
         return process.returncode, output.read().decode(errors="replace")
-
-
-def wait_until(description: str, condition: Callable[[], bool], *, timeout_s: float = 10.0) -> None:
-    """Ask ``condition`` again and again until it is true; `ServiceFailed` after ``timeout_s`` seconds."""
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        if time.monotonic() > deadline:
-            raise ServiceFailed(f"not within {timeout_s:g} s: {description}")
-        time.sleep(POLL_S)
 
 
 def accepts(port: int) -> bool:

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 import pytest
 import uvicorn
 from aiohttp import web
-from tests.support.engine_support import until
 from tests.support.sender_rig import Response, Sender, both_loops, endpoint, request
+from tests.support.waiting import until_async
 
 BODIES = [
     b"",
@@ -94,7 +94,7 @@ async def uvicorn_server(received: ReceivedRequests):  # type: ignore[no-untyped
     server.install_signal_handlers = lambda: None  # type: ignore[attr-defined]
     task = asyncio.create_task(server._serve())
     try:
-        await until(lambda: server.started)
+        await until_async(lambda: server.started)
         yield server.servers[0].sockets[0].getsockname()[1]
     finally:
         server.should_exit = True

@@ -43,6 +43,7 @@ from tests.support.sender_rig import (
     time_out,
 )
 from tests.support.services.needs import required
+from tests.support.waiting import DEADLINE_S, NEVER_S
 
 from redrive.webhooks.sender import IPAddress, SystemResolver
 
@@ -82,7 +83,7 @@ def test_hanging_dns_lookup_does_not_block_another(run):
 
         def getaddrinfo(host: str, port: int) -> list[str]:
             if host == "hole.example.":
-                release.wait(60)
+                release.wait(NEVER_S)
             return ["127.0.0.1"]
 
         sender = Sender(resolver=SystemResolver(getaddrinfo=getaddrinfo, max_lookups=4))
@@ -234,7 +235,7 @@ def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
         outgoing = request(endpoint(blackhole.port, "a.example"), timeouts=LONG)
         sending = asyncio.create_task(send_once(outgoing, resolver=names))
         await skip_time(LONG.connect / 2)
-        return await asyncio.wait_for(sending, 30)
+        return await asyncio.wait_for(sending, DEADLINE_S)
 
     names = FakeResolver(a_example=["127.0.0.2", "127.0.0.1"])
     with FullBacklog() as blackhole, socket.socket() as listener:
@@ -252,7 +253,7 @@ def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
         thread = threading.Thread(target=serve)
         thread.start()
         result = run(main())
-        thread.join(5)
+        thread.join(DEADLINE_S)
     assert isinstance(result, Response)
 
 

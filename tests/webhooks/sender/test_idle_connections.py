@@ -17,10 +17,10 @@ from typing import Any
 
 import pytest
 from tests.support.certificates import Authority
-from tests.support.engine_support import until
 from tests.support.scripted_server import request_size
 from tests.support.sender_rig import LONG, FakeResolver, Fault, Response, Sender, Tls, both_loops, endpoint, request
 from tests.support.services.needs import required
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.promise("idle-connections-kept")
 NETWORK_DELAY_S = 0.4
@@ -302,9 +302,9 @@ def test_connection_whose_peer_disappeared_is_replaced_before_writing(run, tls):
             await traffic.send(0)
             await traffic.send(1)
             sock = traffic.connections[1].transport.get_extra_info("socket")
-            await until(lambda: not unacknowledged(sock))
+            await until_async(lambda: not unacknowledged(sock))
             sock.setsockopt(socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
-            await until(lambda: any(idle.is_unreachable() for idle in traffic.sender._pools._unused))
+            await until_async(lambda: any(idle.is_unreachable() for idle in traffic.sender._pools._unused))
             assert [type(await traffic.send(host)) for host in (0, 1)] == [Response, Response]
             assert traffic.handshakes == 3
 

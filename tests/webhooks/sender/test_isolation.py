@@ -6,8 +6,9 @@ import asyncio
 import threading
 
 import pytest
-from tests.support.engine_support import DEADLINE_S, Receiver, until
+from tests.support.engine_support import Receiver
 from tests.support.sender_rig import Fault, Phase, Response, Sender, Timeouts, TransportFailure, both_loops, endpoint
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
 from redrive.webhooks.sender import PreparedRequest, pool, resolver
 from redrive.webhooks.sender.request import RequestTemplate
@@ -27,7 +28,7 @@ def test_hanging_destination_does_not_block_another_on_the_same_host(run):
         sender = Sender(max_per_endpoint=2)
         request = request_to(receiver, b"/hang")
         hanging = [asyncio.create_task(sender.send(request)) for _ in range(5)]
-        await until(lambda: len(receiver.got) == 2)
+        await until_async(lambda: len(receiver.got) == 2)
         assert isinstance(await sender.send(request_to(receiver, b"/ok")), Response)
         assert not any(task.done() for task in hanging)
         await sender.close()
@@ -68,14 +69,14 @@ def test_many_hanging_dns_lookups_do_not_block_resolving_another_host(monkeypatc
     def lookup(host: str, port: int) -> list[str]:
         if host.startswith("stuck"):
             stuck_names.append(host)
-            release.wait(DEADLINE_S)
+            release.wait(NEVER_S)
         return ["127.0.0.1"]
 
     async def main() -> None:
         sender = Sender()
         stuck = [asyncio.create_task(sender.send(request_to(receiver, b"/", f"stuck{n}.example"))) for n in range(60)]
         try:
-            await until(lambda: len(stuck_names) == 60)
+            await until_async(lambda: len(stuck_names) == 60)
             assert isinstance(await sender.send(request_to(receiver, b"/", "healthy.example")), Response)
         finally:
             for task in stuck:
@@ -101,7 +102,7 @@ def test_lookup_threads_are_reused_and_exit_when_idle(monkeypatch):
         for number in range(100):
             await system_resolver.resolve(f"host{number}", 80)
         assert len(threads) < 50
-        await until(lambda: not any(thread.is_alive() for thread in threads))
+        await until_async(lambda: not any(thread.is_alive() for thread in threads))
         assert await system_resolver.resolve("later", 80) == ["127.0.0.1"]
 
     monkeypatch.setattr(resolver, "THREAD_IDLE_S", 0.2)
@@ -114,7 +115,7 @@ def test_idle_connections_are_limited_across_hosts(monkeypatch):
         requests = [request_to(receiver, b"/", f"host{number}.example") for number in range(6)]
         for request in requests:
             await sender.send(request)
-        await until(lambda: sender.connections == 2)
+        await until_async(lambda: sender.connections == 2)
         await sender.send(requests[-1])
         assert receiver.connections == 6
         await sender.close()

@@ -7,7 +7,7 @@ import socket
 import threading
 
 import pytest
-from tests.support.engine_support import until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
 from redrive.webhooks.sender.resolver import ResolverBusy, SystemResolver, literal_address, public_name
 
@@ -22,7 +22,7 @@ class Names:
     def __call__(self, host: str, port: int) -> list[str]:
         self.calls.append(host)
         if host in self.stuck:
-            assert self.stuck[host].wait(10)
+            assert self.stuck[host].wait(NEVER_S)
         if host == "missing":
             raise socket.gaierror(socket.EAI_NONAME, "x")
         if host == "odd":
@@ -88,8 +88,8 @@ def test_hanging_lookup_uses_two_threads_and_does_not_block_other_hosts():
             waiting.append(asyncio.create_task(resolver.resolve("hole", 80)))
             await asyncio.sleep(0.001)
         for number in range(20):
-            assert await asyncio.wait_for(resolver.resolve(f"host{number}", 80), 5) == ["192.0.2.1"]
-        await until(lambda: names.calls.count("hole") >= 2)
+            assert await asyncio.wait_for(resolver.resolve(f"host{number}", 80), DEADLINE_S) == ["192.0.2.1"]
+        await until_async(lambda: names.calls.count("hole") >= 2)
         assert names.calls.count("hole") == 2
         names.release()
         assert await asyncio.gather(*waiting) == [["192.0.2.1"]] * 20

@@ -6,7 +6,6 @@ import asyncio
 import threading
 
 import pytest
-from tests.support.engine_support import until
 from tests.support.scripted_server import (
     OK,
     Fin,
@@ -35,6 +34,7 @@ from tests.support.sender_rig import (
     settle,
     skip_time,
 )
+from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive.webhooks.sender import pool
 from redrive.webhooks.sender.pool import SLOT
@@ -73,11 +73,11 @@ def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, 
         assert isinstance(first, Response)
         go.set()
         # Blocking here keeps the loop from seeing the end: only a look at the socket can tell.
-        assert ended.wait(10)
+        assert ended.wait(DEADLINE_S)
         if isinstance(end, Fin | Rst):
-            assert server.peers[0].closed.wait(10)
+            assert server.peers[0].closed.wait(DEADLINE_S)
         if loop_knows:
-            await until(lambda: sender.connections == 0)
+            await until_async(lambda: sender.connections == 0)
         calls: list[str] = []
         second = await sender.send(request(endpoint(server.port), b"second", on_send=lambda: calls.append("x")))
         assert second == Response(200, ((b"content-length", b"2"),), b"ok")
@@ -171,7 +171,7 @@ def test_stalled_first_connection_does_not_block_other_requests():
         other_sends = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(9)]
         await first
         answered.set()
-        await until(lambda: sum(send.done() for send in other_sends) >= 8)
+        await until_async(lambda: sum(send.done() for send in other_sends) >= 8)
         done, silent = await asyncio.wait(other_sends, timeout=0)
         assert len(silent) == 1, "the one that the silent connection has taken"
         await sender.close()
@@ -323,7 +323,7 @@ def test_pool_limits_hold_and_waiting_counts_toward_the_total_timeout(run):
         short = Timeouts(total=0.05)
         target = endpoint(server.port)
         busy = [asyncio.create_task(sender.send(request(target, timeouts=LONG))) for _ in range(2)]
-        await until(lambda: len(server.requests) == 2)
+        await until_async(lambda: len(server.requests) == 2)
         result = await sender.send(request(target, timeouts=short))
         assert result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
         other_host_result = await sender.send(request(endpoint(server.port, "localhost"), timeouts=short))
@@ -391,13 +391,13 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
     async def main() -> None:
         sender = Sender(max_per_endpoint=1)
         task = asyncio.create_task(sender.send(request(endpoint(server.port))))
-        await until(lambda: server.requests)
+        await until_async(lambda: server.requests)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
         assert sender.connections == 0
         assert isinstance(await sender.send(request(endpoint(server.port))), Response)
-        assert server.peers[0].closed.wait(5)
+        assert server.peers[0].closed.wait(DEADLINE_S)
         await sender.close()
 
     with ScriptedServer([ReadRequest()], SERVE) as server:
@@ -444,7 +444,7 @@ def test_a_closed_sender_sends_nothing(run):
     async def main() -> None:
         sender = Sender()
         tasks = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(2)]
-        await until(lambda: len(server.requests) == 2)
+        await until_async(lambda: len(server.requests) == 2)
         await sender.close()
         for result in await asyncio.gather(*tasks):
             assert result == TransportFailure(Phase.SEND, Fault.LOST, True, "shutdown")
@@ -462,7 +462,7 @@ def test_closing_the_sender_fails_requests_waiting_for_a_connection(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
         busy = asyncio.create_task(sender.send(request(endpoint(server.port))))
-        await until(lambda: server.requests)
+        await until_async(lambda: server.requests)
         waiting = asyncio.create_task(sender.send(request(endpoint(server.port))))
         await asyncio.sleep(0)
         await sender.close()

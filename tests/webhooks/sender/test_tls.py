@@ -43,6 +43,7 @@ from tests.support.sender_rig import (
     time_out,
 )
 from tests.support.services.needs import required
+from tests.support.waiting import DEADLINE_S
 from tests.support.wording import mentions
 
 from redrive.webhooks.sender.pool import Pools
@@ -357,7 +358,7 @@ def test_an_idle_tls_connection_that_ended_is_replaced(run, keys, end):
         target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
         assert isinstance(await sender.send(request(target, b"first")), Response)
         go.set()
-        assert server.peers[0].closed.wait(10)
+        assert server.peers[0].closed.wait(DEADLINE_S)
         assert isinstance(await sender.send(request(target, b"second")), Response)
         await sender.close()
 

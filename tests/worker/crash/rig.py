@@ -8,13 +8,14 @@ import signal
 import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, Self
 
 import psycopg
 from psycopg.rows import dict_row
 from tests.support.services import process_table, python
+from tests.support.waiting import DEADLINE_S, until
 from tests.worker.crash.scenario import (
     LEDGER_VARIABLE,
     RESPONSES,
@@ -36,7 +37,6 @@ from redrive.testing.receiver import Receiver
 from redrive.testing.rules import STATE_NAMES
 
 ROOT: Final = Path(__file__).resolve().parents[3]
-TIMEOUT_S: Final = 60.0
 KILLED: Final = -signal.SIGKILL
 
 
@@ -50,17 +50,6 @@ def receiver(folder: Path, prefixes: list[str]) -> Iterator[Receiver]:
     """One receiver process for many scenarios."""
     with Receiver(folder, script=script(prefixes), secrets=(SECRET,)) as process:
         yield process
-
-
-def until(
-    condition: Callable[[], bool], description: str, timeout_s: float = TIMEOUT_S, every_s: float = 0.005
-) -> None:
-    """Wait for something that other processes bring about."""
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"it did not happen within {timeout_s} s: {description}")
-        time.sleep(every_s)
 
 
 class Process:
@@ -101,13 +90,13 @@ class Process:
 
     def until_stopped(self) -> None:
         """Wait until SIGSTOP holds it."""
-        until(lambda: self.stopped, f"process {self.pid} stops")
+        until(lambda: self.stopped, description=f"process {self.pid} stops")
 
     def signal(self, number: int) -> None:
         """Send a signal, if it still runs."""
         self._process.send_signal(number)
 
-    def wait(self, timeout_s: float = TIMEOUT_S) -> int:
+    def wait(self, timeout_s: float = DEADLINE_S) -> int:
         """Its exit status; negative for the signal that ended it."""
         return self._process.wait(timeout_s)
 

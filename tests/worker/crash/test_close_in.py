@@ -6,6 +6,8 @@ import pytest
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig
 from tests.worker.crash.rig import KILLED
 
+pytestmark = [pytest.mark.alone, pytest.mark.critical]
+
 
 @pytest.mark.slow
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")

@@ -6,8 +6,11 @@ import signal
 import time
 
 import pytest
+from tests.support.waiting import until
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig
-from tests.worker.crash.rig import Process, Rig, until
+from tests.worker.crash.rig import Process, Rig
+
+pytestmark = pytest.mark.critical
 
 JOBS, THREADS = 6, 2
 
@@ -17,10 +20,11 @@ def _start_draining_worker(rig: Rig, signum: signal.Signals = signal.SIGTERM) ->
     rig.produce()
     worker = rig.start("serve")
     until(
-        lambda: len(rig.starts()) == THREADS and len(_deliveries_in(rig, "leased")) == JOBS, "all are leased, two run"
+        lambda: len(rig.starts()) == THREADS and len(_deliveries_in(rig, "leased")) == JOBS,
+        description="all are leased, two run",
     )
     worker.signal(signum)
-    until(lambda: len(_deliveries_in(rig, "waiting")) == JOBS - THREADS, "what has not begun is given back")
+    until(lambda: len(_deliveries_in(rig, "waiting")) == JOBS - THREADS, description="what has not begun is given back")
     return worker
 
 
@@ -32,7 +36,7 @@ def _deliveries_in(rig: Rig, disposition: str) -> list[dict[str, object]]:
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full_except("postgres")
 def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(make_rig: MakeRig) -> None:
-    rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
+    rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0, lease=30.0)
     worker = _start_draining_worker(rig)
     requeued = _deliveries_in(rig, "waiting")
     assert [(row["attempt"], row["fence"]) for row in requeued] == [(0, 1)] * (JOBS - THREADS)
@@ -53,6 +57,7 @@ def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(
 @pytest.mark.promise("worker-second-signal", "verify-after-kill")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
+@pytest.mark.alone
 def test_second_sigint_stops_the_worker_without_waiting_for_running_jobs(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
     worker = _start_draining_worker(rig, signal.SIGINT)
@@ -76,7 +81,7 @@ def test_second_sigint_stops_the_worker_without_waiting_for_running_jobs(make_ri
 def test_jobs_that_outlast_the_shutdown_timeout_are_delivered_later(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=0.2)
     worker = _start_draining_worker(rig)
-    until(lambda: "drain timeout" in worker.stderr.read_text(), "the drain gives up")
+    until(lambda: "drain timeout" in worker.stderr.read_text(), description="the drain gives up")
     (rig.folder / "release").touch()
     worker.wait()
     rig.finish()

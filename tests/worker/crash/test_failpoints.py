@@ -17,6 +17,8 @@ from tests.worker.crash.story import JOB, RUNS, WEBHOOK, CrashRun, CrashRuns, ru
 from redrive.process.failpoint import NAMES
 from redrive.testing.receiver import Receiver
 
+pytestmark = pytest.mark.critical
+
 MAX_HITS = 200
 SENT = (("0.1", "200"),)
 CALLED = (("0.1", "start"),)
@@ -80,6 +82,7 @@ def test_every_failpoint_has_a_description_and_an_expected_state() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 @pytest.mark.promise(
     "budget-survives-process-death",
     "duplicates-bounded",
@@ -111,6 +114,7 @@ def test_worker_killed_at_each_failpoint_loses_no_delivery(crash_runs: CrashRuns
 
 @pytest.mark.promise("crash-atlas")
 @pytest.mark.full
+@pytest.mark.alone
 def test_crash_recovery_doc_page_matches_the_results_of_real_crash_runs(
     crash_runs_on: Callable[[str], CrashRuns],
 ) -> None:

@@ -6,15 +6,16 @@ from collections import Counter
 
 import psycopg
 import pytest
-from tests.support.engine_support import assert_verified, attempt_outcomes, running_worker, until
+from tests.support.engine_support import assert_verified, attempt_outcomes, running_worker
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
 from tests.support.services.protocol import error_response
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import until_async
 
 from redrive import LedgerUnavailable, Redrive
 from redrive.worker.heartbeat import Heartbeat
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("postgres-reconnects")]
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("postgres-reconnects")]
 
 CLASSES = (
     "00 01 02 03 08 09 0A 0B 0F 0L 0P 0Z 10 20 21 22 23 24 25 26 27 28 2B 2D 2F 34 38 39 3B 3D 3F 40 42 44 53 54 55 "
@@ -65,14 +66,14 @@ def test_no_job_runs_again_when_claims_heartbeats_and_outcomes_lose_their_connec
         async def job(context, sqlstate):
             runs[sqlstate] += 1
             heartbeat_fault = cut("extend_3", sqlstate)
-            await until(lambda: heartbeat_fault.done)
+            await until_async(lambda: heartbeat_fault.done)
             assert context.holds_lease()
             cut("close_2", sqlstate)
 
         async def run_job(sqlstate):
             cut("reserve_3", sqlstate)
             delivery_id = app.enqueue("job", sqlstate).delivery_id
-            await until(lambda: all(fault.done for fault in faults) and attempt_outcomes(observer, delivery_id))
+            await until_async(lambda: all(fault.done for fault in faults) and attempt_outcomes(observer, delivery_id))
             return attempt_outcomes(observer, delivery_id)
 
         async def main():
@@ -105,10 +106,10 @@ def test_jobs_that_finish_while_a_pooler_is_full_keep_their_outcomes(url, proxy,
 
         async def main():
             async with running_worker(app):
-                await until(lambda: len(started) == 8)
+                await until_async(lambda: len(started) == 8)
                 outage = proxy.cut_before("", times=60, error=error_response("FATAL", "XX000"))
                 may_finish.set()
-                await until(lambda: outage.done and attempt_outcomes(observer, delivery_ids[-1]))
+                await until_async(lambda: outage.done and attempt_outcomes(observer, delivery_ids[-1]))
 
         delivery_ids = [app.enqueue("job", number).delivery_id for number in range(8)]
         asyncio.run(main())
@@ -131,9 +132,9 @@ def test_internal_error_keeps_the_outcome_without_stopping_other_jobs(database):
 
         async def main():
             async with running_worker(app):
-                await until(lambda: conn.execute("SELECT last_value > 3 FROM failures").fetchone()[0])
+                await until_async(lambda: conn.execute("SELECT last_value > 3 FROM failures").fetchone()[0])
                 later_id = app.enqueue("job", "later").delivery_id
-                await until(lambda: attempt_outcomes(app, later_id))
+                await until_async(lambda: attempt_outcomes(app, later_id))
                 conn.execute("DROP TRIGGER fail ON redrive.attempt")
 
         asyncio.run(main())

@@ -8,6 +8,8 @@ import pytest
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig, on_both_backends
 from tests.worker.crash.rig import KILLED
 
+pytestmark = [pytest.mark.alone, pytest.mark.critical]
+
 BUDGET = 3
 CRASH_MODES = [("kill", KILLED), ("exit", 3), ("segv", -signal.SIGSEGV)]
 

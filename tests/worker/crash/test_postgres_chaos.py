@@ -14,8 +14,9 @@ import pytest
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
+from tests.support.waiting import DEADLINE_S, until
 from tests.worker.crash.conftest import MakeRig
-from tests.worker.crash.rig import Process, Rig, until
+from tests.worker.crash.rig import Process, Rig
 from tests.worker.crash.scenario import STOP_FILE
 from tests.worker.crash.story import RUNS, prefix, run_crash
 
@@ -57,7 +58,9 @@ def count_attempts(rig: Rig) -> int:
 def wait_for_progress(rig: Rig, attempts: int = 60) -> None:
     """Wait until work has flowed."""
     target = count_attempts(rig) + attempts
-    until(lambda: count_attempts(rig) >= target, f"work flows: {rig.stderr_tails()}", TIMEOUT_S, 0.05)
+    until(
+        lambda: count_attempts(rig) >= target, TIMEOUT_S, description=f"work flows: {rig.stderr_tails()}", every_s=0.05
+    )
 
 
 @contextlib.contextmanager
@@ -65,7 +68,12 @@ def under_load(rig: Rig, workers: list[Process]) -> Iterator[None]:
     """Work is handed over all the time. When the faults in the body are over, everything ends, and is sound."""
     producer = rig.start("stream")
     # A worker that cannot open the ledger exits, so the faults must not begin while one is starting.
-    until(lambda: len(rig.rows("SELECT 1 FROM worker")) >= len(workers), "every worker starts", TIMEOUT_S, 0.05)
+    until(
+        lambda: len(rig.rows("SELECT 1 FROM worker")) >= len(workers),
+        TIMEOUT_S,
+        description="every worker starts",
+        every_s=0.05,
+    )
     wait_for_progress(rig)
     yield
     (rig.folder / STOP_FILE).touch()
@@ -76,7 +84,12 @@ def under_load(rig: Rig, workers: list[Process]) -> Iterator[None]:
 def drain_and_stop(rig: Rig, workers: list[Process]) -> None:
     """Everything ends soon, and every worker still lives to be told to stop."""
     count_unfinished = "SELECT count(*) AS n FROM delivery_state WHERE disposition <= 1"
-    until(lambda: rig.rows(count_unfinished)[0]["n"] == 0, f"everything ends: {rig.stderr_tails()}", TIMEOUT_S, 0.05)
+    until(
+        lambda: rig.rows(count_unfinished)[0]["n"] == 0,
+        TIMEOUT_S,
+        description=f"everything ends: {rig.stderr_tails()}",
+        every_s=0.05,
+    )
     assert all(worker.running for worker in workers), rig.stderr_tails()
     for worker in workers:
         worker.signal(signal.SIGTERM)
@@ -171,7 +184,7 @@ def test_worker_reconnects_after_losing_its_listen_connection(server: PostgresSe
     """The poll interval is a minute, so the worker finds work only by reconnecting or through a notification."""
     rig = make_rig(events={"ok": 3}, jobs={}, poll=60.0, first_byte=4.0, lease=10.0)
     worker = rig.start("serve")
-    until(lambda: rig.rows("SELECT 1 FROM worker") != [], "the worker starts", every_s=0.05)
+    until(lambda: rig.rows("SELECT 1 FROM worker") != [], description="the worker starts", every_s=0.05)
     with server.connect() as control:
         assert control.execute(TERMINATE_SESSIONS, [APPLICATION_NAME]).fetchall()
     rig.produce()
@@ -194,12 +207,12 @@ def test_another_worker_takes_over_when_a_network_partition_outlasts_the_lease(
     rig.produce()
     with Proxy.start(server.url()) as proxy:
         partitioned_worker = rig.start("serve", ledger=proxy.url_of(rig.server))
-        until(lambda: len(rig.starts()) == 1, "it is called", every_s=0.05)
+        until(lambda: len(rig.starts()) == 1, description="it is called", every_s=0.05)
         proxy.freeze(True)
         second_worker = rig.start("serve")
-        until(lambda: len(rig.starts()) == 2, "another worker takes over", every_s=0.05)
+        until(lambda: len(rig.starts()) == 2, description="another worker takes over", every_s=0.05)
         (rig.folder / "release").touch()
-        until(lambda: rig.deliveries()[0]["disposition"] == "delivered", "it is done", every_s=0.05)
+        until(lambda: rig.deliveries()[0]["disposition"] == "delivered", description="it is done", every_s=0.05)
         proxy.freeze(False)
         drain_and_stop(rig, [partitioned_worker, second_worker])
     (row,) = rig.deliveries()
@@ -226,8 +239,8 @@ def test_lost_database_responses_cause_no_expired_leases_or_duplicates(
         producer = rig.start("stream", ledger=proxy_url)
         wait_for_progress(rig)
         for text in statements * 2:
-            proxy.cut_after(text).wait(20)
-            proxy.cut_before(text).wait(20)
+            proxy.cut_after(text).wait(DEADLINE_S)
+            proxy.cut_before(text).wait(DEADLINE_S)
         wait_for_progress(rig)
         (rig.folder / STOP_FILE).touch()
         assert producer.wait() == 0, rig.stderr_tails()
@@ -269,7 +282,7 @@ def test_worker_clock_skew_does_not_affect_the_ledger(make_rig: MakeRig) -> None
     workers = [rig.start("serve", skew_s=3600), rig.start("serve", skew_s=-3600)]
     with under_load(rig, workers):
         count_workers = "SELECT count(DISTINCT worker) AS n FROM attempt"
-        until(lambda: rig.rows(count_workers)[0]["n"] == 2, "both have worked", TIMEOUT_S, 0.05)
+        until(lambda: rig.rows(count_workers)[0]["n"] == 2, TIMEOUT_S, description="both have worked", every_s=0.05)
         wait_for_progress(rig)
     report = assert_all_delivered(rig, 70)
     assert report.counts["unknown"] == 0

@@ -17,9 +17,9 @@ import psycopg
 import pytest
 from tests.support.api_rig import ApiUser
 from tests.support.services.postgres import PostgresServer
-from tests.support.services.process import wait_until
 from tests.support.services.proxy import Fault, Proxy
 from tests.support.swept_support import POLICY, Swept
+from tests.support.waiting import DEADLINE_S, until
 from tests.worker.crash.conftest import databases
 from tests.worker.crash.rig import Rig
 from tests.worker.crash.scenario import Scenario, application
@@ -37,7 +37,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost, translate
 from redrive.testing.receiver import Receiver
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 When = Literal["before", "after"]
 T = TypeVar("T")
@@ -184,12 +184,12 @@ def test_reconnected_worker_waits_for_its_claim_still_running_on_the_server(cut:
     with ThreadPoolExecutor(1) as threads, psycopg.connect(PostgresUrl.parse(cut.rig.server).conninfo) as holder:
         holder.execute("SELECT FROM redrive.gate FOR UPDATE")
         claim = threads.submit(cut.reserve, worker)
-        wait_until("the claim waits", lambda: cut.count(waiting) == 1)
+        until(lambda: cut.count(waiting) == 1, description="the claim waits")
         cut.proxy.cut_all()
         # On its new connection it asks whether the first claim still runs, or else claims again and waits, too.
-        wait_until("it is back", lambda: cut.proxy.executions("state <> 'idle'") or cut.count(waiting) == 2)
+        until(lambda: cut.proxy.executions("state <> 'idle'") or cut.count(waiting) == 2, description="it is back")
         holder.rollback()
-        assert len(claim.result(10)) == JOBS
+        assert len(claim.result(DEADLINE_S)) == JOBS
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")

@@ -17,7 +17,12 @@ from redrive import Policy
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise("prefetch-only-safe-work", "accepted-work-runs")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.alone,
+    pytest.mark.critical,
+    pytest.mark.promise("prefetch-only-safe-work", "accepted-work-runs"),
+]
 
 # After a given number of prefetching claims, jobs keep their slots. Once all do, the worker sends itself the signal.
 # Every lease without a line in the file "starts" is then a prefetched one.

@@ -7,8 +7,11 @@ import time
 from typing import Any
 
 import pytest
+from tests.support.waiting import until
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig, on_both_backends
-from tests.worker.crash.rig import Process, Rig, until
+from tests.worker.crash.rig import Process, Rig
+
+pytestmark = [pytest.mark.alone, pytest.mark.critical]
 
 BEFORE = [("execute.before",), ("connect.before",), ("send.before",)]
 AFTER = [("receive.head",), ("send.after",), ("execute.after",)]
@@ -95,12 +98,14 @@ def test_job_waiting_for_a_thread_is_not_started_after_its_worker_lost_the_lease
     rig = make_rig(events={}, jobs={"blocking": 2}, threads=1)
     rig.produce()
     worker = rig.start("work")
-    until(lambda: bool(rig.starts()) and all(row["fence"] == 1 for row in rig.deliveries()), "both are leased")
+    until(
+        lambda: bool(rig.starts()) and all(row["fence"] == 1 for row in rig.deliveries()), description="both are leased"
+    )
     worker.signal(signal.SIGSTOP)
     worker.until_stopped()
     while not rig.unlocked():
         worker.signal(signal.SIGCONT)
-        until(lambda: not worker.stopped, "it goes on")
+        until(lambda: not worker.stopped, description="it goes on")
         worker.signal(signal.SIGSTOP)
         worker.until_stopped()
     (rig.folder / "release").touch()
@@ -129,7 +134,7 @@ def test_ledger_stays_consistent_when_a_worker_succeeds_after_its_lease_expired(
     """Stopped past its lease with nobody to reap it: it closes its own attempt, and nothing is sent again."""
     rig, worker = _start_suspended_worker(make_rig, "send.after", events={"ok": 1}, jobs={})
     (row,) = rig.deliveries()
-    until(lambda: bool(row["leased_until"] < time.time_ns() // 1000), "the lease runs out", 10)
+    until(lambda: bool(row["leased_until"] < time.time_ns() // 1000), description="the lease runs out")
     assert row["disposition"] == "leased"
     worker.signal(signal.SIGCONT)
     assert worker.wait() == 0, rig.stderr_tails()
