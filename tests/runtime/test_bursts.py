@@ -113,7 +113,7 @@ def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
         register_handler(app)
 
         async def main() -> None:
-            task = asyncio.create_task(app.work(burst=True, linger=NEVER_S))
+            task = asyncio.create_task(app.work(burst=True, linger=60))
             await assert_stays(task)
             clock.advance(59)
             await assert_stays(task)

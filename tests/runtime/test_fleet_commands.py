@@ -277,7 +277,7 @@ def test_cli_lists_the_payload_versions_that_pending_jobs_need(ledger: str) -> N
 @pytest.mark.full
 @pytest.mark.real_migrations
 def test_worker_exits_after_a_breaking_migration(ledger: str, tmp_path: Path) -> None:
-    process = spawn("worker", *JOBS, cwd=tmp_path)
+    process = spawn("worker", *JOBS, "--lease", "1s", cwd=tmp_path)  # each heartbeat checks the schema
     try:
         until(lambda: ok("worker", "list", "-o", "json").json["items"])
         insert_unknown_migration(ledger, 900, breaking=True)

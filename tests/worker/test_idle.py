@@ -105,7 +105,7 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(
                 app.enqueue("job", key="later", delay="1d", pool="reports")
                 delivery_id = app.enqueue("job", key=1, pool="mail").delivery_id
                 await until_async(lambda: app.operations.show(delivery_id).disposition == "delivered")
-                until_async(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
+                until(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
                 await asyncio.sleep(SETTLING_S)
                 before = proxy.executions()
                 with (
