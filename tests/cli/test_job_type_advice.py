@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 from contextlib import closing
 from dataclasses import replace
 
@@ -13,6 +14,7 @@ from tests.support.console_forms import page_text, press
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.endpoints_rig import add_internal
 from tests.support.fleet_support import execute
+from tests.support.waiting import until
 
 from redrive import DestinationSettings, Policy
 from redrive.api import Api
@@ -76,6 +78,7 @@ def test_destination_page_advises_pausing_only_the_failing_type(saas, jobs):
 
 def test_previews_and_approvals_name_the_event_types(saas, jobs):
     saas.publish("jobs.later", delay="1d")
+    until(lambda: time.time_ns() // 1000 > saas.clock())  # commands use the real clock, and ignore later deliveries
     browser, dead = browser_of(saas), Selection(DeadLetterFilter(destination=jobs), doubts_settled=True)
     for text, event_type in {
         "recover --destination jobs --dry-run": "jobs.order",
