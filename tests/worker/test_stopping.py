@@ -138,7 +138,7 @@ pool = ThreadPoolExecutor()
 def leave():
     time.sleep(0.2)
     print("ended", flush=True)
-    time.sleep(60)
+    time.sleep(600)
 
 
 @app.handler("job")

@@ -13,7 +13,7 @@ from starlette.testclient import TestClient
 from tests.docs.celery_guide.rows import row, state
 from tests.support.cli_rig import environment, ok
 from tests.support.pages import ROOT
-from tests.support.waiting import DEADLINE_S, until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until
 
 from redrive import Context, NoOp, Policy, Retry, current_context
 from redrive.console import Console
@@ -136,7 +136,7 @@ def test_cancelling_stops_an_isolated_job(app, box, tmp_path):
     @app.task(isolate=True)
     def hang():
         (tmp_path / "started").touch()
-        time.sleep(60)
+        time.sleep(NEVER_S)
 
     job = hang.enqueue()
     with ThreadPoolExecutor(1) as executor:
