@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import GateKind
@@ -319,7 +320,11 @@ class _Snapshot:
             return False
         if self.tenant is None or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant):
             return True
-        return pause.kind == GateKind.DESTINATION.label and pause.name in read_destinations(self.tx, self.tenant, None)
+        return pause.kind == GateKind.DESTINATION.label and pause.name in self._own_destinations
+
+    @cached_property
+    def _own_destinations(self) -> Collection[str]:
+        return read_destinations(self.tx, self.tenant, None).keys()
 
     def _global_workload(self) -> _Workload:
         backlog = fleet.count_due(self.tx, self.now, recurring=False)

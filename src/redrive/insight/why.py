@@ -43,6 +43,7 @@ from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
+from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -273,8 +274,8 @@ def _require_known_scope(tx: Tx, now: int, gate: Gate) -> Gate:
     if gate.kind is GateKind.HANDLER:
         known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.MAX_WORKERS, MAX_SCANNED))}
     else:
-        known_names = {scope for _, scope in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,))}
-        known_names |= {view.name for view in gates.list_gates(tx, now) if view.kind == gate.kind.label}
+        known_names = {scope for _, scope in tx.rows(sql("destination_credentials"))}
+        known_names |= {view.name for view in gates.list_gates(tx, now, gate.kind)}
     if gate.name in known_names or _unfinished_groups(tx, now, gate):
         return gate
     suggestion = suggest_name(tx, gate)
@@ -415,7 +416,7 @@ def _scope_name(gate: Gate, names: ScopeFormatter) -> str:
 
 def _scope_blockers(meter: LoadMeter, scopes: Sequence[Gate]) -> list[StateReason]:
     """List the pauses, receiver rate limiting and tripped circuit breakers of the limit scopes."""
-    views = [meter.gates[scope] for scope in scopes if scope in meter.gates]
+    views = meter.limits(scopes)
     reasons = [reason for view in views for reason in explain_gate(meter.tx, meter.now, view, meter.names)]
     return [reason for reason in reasons if reason.code in _ALWAYS_REPORTED]
 
@@ -502,10 +503,10 @@ def _drains_evenly(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], main_re
     """
     if main_reason.code not in _PROGRESSING_CODES or main_reason.over not in (None, *map(str, scopes)):
         return False
-    other_scopes = (
-        view for view in meter.gates.values() if view.gate not in scopes and view.gate.kind is not gate.kind
+    return not any(
+        free_count == 0 and other not in scopes and other.kind is not gate.kind
+        for other, free_count in free_capacities(meter.tx, meter.now).items()
     )
-    return not any(load.is_gate_closed(view, meter.now) for view in other_scopes)
 
 
 def _overload_reasons(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[StateReason]:

@@ -20,6 +20,8 @@ from typing import Final
 from redrive.ledger.tx import Dialect, Tx
 
 # Checking for the start of a line after the literal text, instead of before it, makes the search much faster.
+ALL_ROWS: Final = 2**62
+"""The value of a statement's limit parameter for a caller that needs every row."""
 _HEADING: Final = re.compile(r"-- name: (?<=^-- name: )(\w+)(?: \((postgres|sqlite)\))?\n", re.MULTILINE)
 _COMMENT: Final = re.compile(r"--[^\n]*")
 _CAST: Final = re.compile(r"::\w+(?:\[\])?")

@@ -28,6 +28,7 @@ from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.records import Count, PauseView, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import in_doubt as doubts
+from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.history import BY_OPERATOR
@@ -277,11 +278,12 @@ def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None
     owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
     tenants = set(owners.values()) if allowed_tenants is None else allowed_tenants
     shows_shared = tenant is None and is_unrestricted_actor(actor)
+    registered = destination_names(tx, [pause.name for pause in active.pauses if pause.kind == "destination"])
 
     def is_visible(gate: Gate) -> bool:
         if gate.kind is GateKind.TENANT:
             return gate.name in tenants
-        if gate.kind is GateKind.DESTINATION and destinations.find(tx, gate.name) is not None:
+        if gate.kind is GateKind.DESTINATION and gate.name in registered:
             return gate.name in owners
         return gate.kind is GateKind.ALL or shows_shared
 

@@ -23,7 +23,7 @@ from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.reschedule import reschedule
-from redrive.ledger.limits import gate_names, gates
+from redrive.ledger.limits import gate_names, gates, pauses
 from redrive.ledger.queries.ambiguity import assess_effects
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -365,7 +365,7 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], lis
     """Return a cached function that lists a delivery's paused, blocked or failing scopes."""
     blocked_scopes = {
         scope.gate: scope
-        for scope in gates.list_gates(tx, now)
+        for scope in (*gates.list_blocked(tx, now), *gates.find_many(tx, now, pauses.paused_scopes(tx, now)))
         if scope.paused or scope.blocked_until_at or scope.breaker == Breaker.OPEN.label
     }
 

@@ -343,7 +343,7 @@ def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str
     """Return the targets with an open circuit breaker. As in a retry, a restricted actor controls only webhooks'."""
     return tuple(
         scope.name
-        for scope in (gates.list_gates(tx, now) if targets else ())
+        for scope in (gates.list_blocked(tx, now) if targets else ())
         if scope.gate.kind is GateKind.DESTINATION
         and scope.name in targets
         and scope.breaker == Breaker.OPEN.label

@@ -33,6 +33,7 @@ from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
+from redrive.ledger.stats.status import MAX_DISABLED
 from redrive.ledger.tables.retention import RetentionView
 
 Due = Annotated[
@@ -253,6 +254,10 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
             since = f" since {format_utc(destination.disabled_at)} ({format_ago(destination.disabled_at, view.now_at)})"
         tenant_text = "" if destination.tenant in ("default", NO_OWNER) else f" of tenant {destination.tenant}"
         facts.append(("disabled", f"{destination.name}{tenant_text}{since}: {destination.why or 'no reason recorded'}"))
+    if len(view.disabled) == MAX_DISABLED:
+        facts.append(
+            ("disabled", f"only the first {MAX_DISABLED} were read; to see all, run: redrive destination list")
+        )
     facts += [("blocked", text) for text in blocks]
     if view.closed_total > len(blocks):
         facts.append(("blocked", f"and {view.closed_total - len(blocks):,} more: redrive limit list"))

@@ -12,7 +12,7 @@ from typing import Any
 from redrive.domain.delivery import Disposition
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.ledger.limits import gates, pauses
-from redrive.ledger.limits.pauses import DeadlineExtension, DeadlineRow, uncredited_pause_us
+from redrive.ledger.limits.pauses import DeadlineExtension, DeadlineRow, age_stopping_pauses, uncredited_pause_us
 from redrive.ledger.records import PauseView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx
@@ -25,27 +25,30 @@ def owed_extension_us(tx: Tx, now: int, seq: int) -> int:
 
 def owed_extensions(tx: Tx, now: int, seqs: Sequence[int]) -> dict[int, int]:
     """Return the microseconds owed to each locked delivery, or nothing if no pause stops aging."""
-    stopping_pauses = pauses.age_stopping_pauses(tx)
-    rows = _read_deadline_rows(tx, seqs) if stopping_pauses else {}
-    return {seq: uncredited_pause_us(row, stopping_pauses, now) for seq, row in rows.items()}
+    return (
+        pauses.uncredited_times(tx, now, _read_deadline_rows(tx, seqs).values()) if pauses.is_aging_stopped(tx) else {}
+    )
 
 
 def ensure_deadlines(tx: Tx, now: int, earliest: Mapping[int, int]) -> None:
     """Keep locked, waiting deliveries from expiring before the given times. Call this before postponing them."""
     tx.many(sql("order_settle"), [(seq, now) for seq in earliest])  # a later due time would forfeit the blocked time
-    stopping_pauses = pauses.age_stopping_pauses(tx)
-    amounts = {
-        row: max(missing_us, uncredited_pause_us(row, stopping_pauses, now))
+    missing_us = {
+        row: amount
         for seq, row in _read_deadline_rows(tx, list(earliest)).items()
-        if (missing_us := earliest[seq] - row.deadline_at % BLOCKED_OFFSET_US) > 0
+        if (amount := earliest[seq] - row.deadline_at % BLOCKED_OFFSET_US) > 0
     }
-    extend_deadlines(tx, now, amounts)
+    owed_us = pauses.uncredited_times(tx, now, missing_us)
+    extend_deadlines(tx, now, {row: max(amount, owed_us[row.seq]) for row, amount in missing_us.items()})
 
 
-def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
-    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
+def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView] | None = None) -> bool:
+    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired.
+
+    ``pauses`` defaults to the delivery's own.
+    """
     row = _read_deadline_rows(tx, [seq])[seq]
-    extension_us = uncredited_pause_us(row, pauses, now)
+    extension_us = uncredited_pause_us(row, age_stopping_pauses(tx, row.scopes) if pauses is None else pauses, now)
     if not extension_us or row.deadline_at + extension_us <= now:
         return False
     extend_deadlines(tx, now, {row: extension_us})
@@ -97,7 +100,6 @@ def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
     """
     pause, after_seq = pauses.build_view(pause_row), pause_row[-1]
     prefer_index_scans(tx, sort=False)
-    stopping_pauses = pauses.age_stopping_pauses(tx)
     queries = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
     params: tuple[Any, ...] = (after_seq, pauses.SCAN_LIMIT)
     if pause.kind in queries:
@@ -107,11 +109,11 @@ def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
     seqs: list[int] = json.loads(unfinished_json)
     chunk = seqs[: pauses.CHUNK_SIZE]
     rows = _read_deadline_rows(tx, chunk)
+    owed_us = pauses.uncredited_times(tx, now, rows.values())
     extensions: dict[DeadlineRow, int] = {}
     blocked_seq: int | None = None
     for seq in chunk:
-        row = rows.get(seq)
-        extension_us = 0 if row is None else uncredited_pause_us(row, stopping_pauses, now)
+        row, extension_us = rows.get(seq), owed_us.get(seq, 0)
         if row is None or (extension_us and row.disposition == Disposition.LEASED):
             blocked_seq = seq if blocked_seq is None else blocked_seq
         elif extension_us and row.disposition == Disposition.WAITING:

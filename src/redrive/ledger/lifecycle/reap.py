@@ -53,7 +53,7 @@ def reap(
     A delivery under a pause that stops aging has its deadline extended instead of expiring.
     """
     handlers = {handler for handler, _ in known}
-    age_stopping_pauses = pauses.age_stopping_pauses(tx)
+    is_aging_stopped = pauses.is_aging_stopped(tx)
     extended_count = 0
     attempts: list[ReapedAttempt] = []
 
@@ -67,7 +67,7 @@ def reap(
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
         seq, envelope_version = waiting
-        if age_stopping_pauses and deadlines.credit_paused_time(tx, now, seq, age_stopping_pauses):
+        if is_aging_stopped and deadlines.credit_paused_time(tx, now, seq):
             extended_count += 1
             return
         expire(tx, now, seq, lambda row: _unattempted_category(row, envelope_version, handlers, known))

@@ -16,9 +16,7 @@ MAX_DESTINATIONS: Final = 100
 
 def destinations_sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
     """Return the destinations in a credential scope, and whether the list was truncated."""
-    destination_ids = [
-        dst_id for dst_id, dst_scope in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,)) if dst_scope == scope
-    ]
+    destination_ids = [row[0] for row in tx.rows(sql("destinations_of_credentials"), (gates.names_json([scope]),))]
     return destination_ids[:MAX_DESTINATIONS], len(destination_ids) > MAX_DESTINATIONS
 
 

@@ -10,19 +10,15 @@ import json
 import shlex
 from collections import Counter
 from collections.abc import Collection, Iterable
-from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ALL_ROWS, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
-
-_MAX_ROUTES: Final = 10_000
-"""Maximum number of routes with waiting deliveries to scan."""
 
 
 class ScopeFormatter:
@@ -170,7 +166,7 @@ def list_tenants(tx: Tx) -> list[str]:
 
 def _waiting_handlers(tx: Tx) -> set[str]:
     """Return the handlers with waiting deliveries, including handlers that no worker has ever registered."""
-    return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,))}
+    return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (ALL_ROWS,))}
 
 
 def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:

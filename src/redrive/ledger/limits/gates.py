@@ -8,7 +8,7 @@ no attempt starts in violation of a change after it has returned.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, NamedTuple
 
@@ -30,12 +30,13 @@ CONFIGURATION: Final = "configuration"
 ADAPTIVE: Final = "answers"
 """Origin of an adaptive rate limit derived from 429 responses. See :mod:`redrive.ledger.limits.adaptive_rate`."""
 MAX_LISTED: Final = 10_000
+"""A released name without effect: listings are complete."""
 _MIN_EXTENSION_US: Final = 1_000_000
 """Minimum extension of a block that gets its own history entry."""
 
 
 class StoredGate(NamedTuple):
-    """A row of the ``gate_find`` or ``gate_list`` statement."""
+    """A row of the ``gate_find`` statement and its relatives."""
 
     kind: int
     name: str
@@ -205,19 +206,24 @@ def load_row(tx: Tx, gate: Gate) -> StoredGate | None:
     return StoredGate._make(rows[0]) if rows else None
 
 
-def _list_stored(tx: Tx) -> list[StoredGate]:
-    return [StoredGate._make(row) for row in tx.rows(sql("gate_list"), (MAX_LISTED,))]
-
-
 def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
     """Return a scope's current state, or None if it has no restrictions."""
     row = load_row(tx, gate)
     return None if row is None else build_view(row, now)
 
 
-def list_gates(tx: Tx, now: int) -> list[GateView]:
-    """Return all scopes with restrictions, ordered by kind and name."""
-    return [build_view(row, now) for row in _list_stored(tx)]
+def list_gates(tx: Tx, now: int, kind: GateKind | None = None) -> list[GateView]:
+    """Return all scopes with restrictions, or those of one kind, ordered by kind and name.
+
+    Every tenant can have a limit, so use :func:`find_many` if you know the scopes that matter.
+    """
+    rows = tx.rows(sql("gate_list"), (None if kind is None else int(kind), None))
+    return [build_view(StoredGate._make(row), now) for row in rows]
+
+
+def list_blocked(tx: Tx, now: int) -> list[GateView]:
+    """Return the scopes that are blocked or whose circuit breaker is not closed, ordered by kind and name."""
+    return [build_view(StoredGate._make(row), now) for row in tx.rows(sql("gate_list_blocked"), (now,))]
 
 
 def get_limit(tx: Tx, gate: Gate) -> Limit:
@@ -228,8 +234,18 @@ def get_limit(tx: Tx, gate: Gate) -> Limit:
 
 def find_many(tx: Tx, now: int, scopes: Collection[Gate]) -> list[GateView]:
     """Return the current state of those scopes that have restrictions."""
-    rows = tx.rows(sql("gate_find_many"), (json.dumps({gate.name: 0 for gate in scopes}),)) if scopes else []
-    return [build_view(row, now) for row in map(StoredGate._make, rows) if row.gate in scopes]
+    return [build_view(row, now) for row in _load_rows(tx, scopes)]
+
+
+def _load_rows(tx: Tx, scopes: Collection[Gate]) -> list[StoredGate]:
+    wanted = set(scopes)
+    rows = tx.rows(sql("gate_find_many"), (names_json(gate.name for gate in scopes),)) if scopes else []
+    return [row for row in map(StoredGate._make, rows) if row.gate in wanted]
+
+
+def names_json(names: Iterable[str]) -> str:
+    """Encode names as the keys of a JSON object, which ``json_each`` reads as text on both databases."""
+    return json.dumps(dict.fromkeys(names, 0))
 
 
 def gates_for_delivery(
@@ -366,8 +382,9 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
 
 def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
-    stored_rows = {row.gate: row for row in _list_stored(tx) if row.origin not in (None, ADAPTIVE)}
-    changes = {gate: Limit() for gate, row in stored_rows.items() if row.origin == CONFIGURATION and gate not in limits}
+    stored_rows = {row.gate: row for row in _load_rows(tx, limits) if row.origin not in (None, ADAPTIVE)}
+    configured_rows = map(StoredGate._make, tx.rows(sql("gate_list"), (None, CONFIGURATION)))
+    changes = {row.gate: Limit() for row in configured_rows if row.gate not in limits}
     for gate, limit in limits.items():
         row = stored_rows.get(gate)
         if row is None:

@@ -12,8 +12,10 @@ once. A delivery keeps aging while an attempt is running.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive._compat import lazy_names
@@ -35,28 +37,31 @@ CHUNK_SIZE: Final = 1000
 """Maximum number of deadlines extended per transaction."""
 SCAN_LIMIT: Final = 5000
 """Maximum number of deliveries scanned per transaction when extending deadlines."""
-_MAX_LISTED: Final = 1000
 ERASURE_REASON: Final = "tenant is being erased"
 _MAX_HISTORY: Final = 100
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ActivePauses:
     """A snapshot of the active pauses, for checking many deliveries without further queries."""
 
     pauses: tuple[PauseView, ...] = ()
     credentials: Mapping[str, str] = field(default_factory=dict)
-    """Credential scope by destination ID. Empty unless a credential scope is paused."""
+    """The credential scope of each destination whose scope is paused."""
     django_queues: Mapping[str, str] = field(default_factory=dict)
     """The paused Django queue in which each handler has waiting jobs."""
 
     def for_delivery(self, handler: str, destination: str, tenant: str) -> list[PauseView]:
-        """Return the pauses that apply to a delivery."""
+        """Return the pauses that apply to a delivery, oldest first."""
         if not self.pauses:
             return []
         credential = self.credentials.get(destination) if has_registered_destinations(handler) else None
-        handlers = handler_names(handler, self.django_queues.get(handler))
-        return [pause for pause in self.pauses if _covers(pause, handlers, destination, tenant, credential)]
+        scopes = _scopes(handler, self.django_queues.get(handler), destination, tenant, credential)
+        return sorted(filter(None, map(self._by_scope.get, scopes)), key=lambda pause: pause.number)
+
+    @cached_property
+    def _by_scope(self) -> dict[Gate, PauseView]:
+        return {gate_of(pause): pause for pause in self.pauses}
 
 
 class DeadlineRow(NamedTuple):
@@ -77,6 +82,11 @@ class DeadlineRow(NamedTuple):
     extended_at: int
     """Time of the last deadline extension for a pause, or 0 if there was none."""
     pool: str | None = None
+
+    @property
+    def scopes(self) -> list[Gate]:
+        """The limit scopes that the delivery belongs to."""
+        return _scopes(self.handler, self.pool, self.destination, self.tenant, self.credential)
 
 
 class DeadlineExtension(NamedTuple):
@@ -111,11 +121,13 @@ def gate_of(pause: PauseView) -> Gate:
     return Gate(GateKind[pause.kind.upper()], pause.name)
 
 
-def _covers(pause: PauseView, handlers: tuple[str, ...], destination: str, tenant: str, credential: str | None) -> bool:
-    if pause.kind == "handler":
-        return pause.name in handlers
-    names_by_kind = {"destination": destination, "tenant": tenant, "credential": credential}
-    return pause.kind == "all" or names_by_kind[pause.kind] == pause.name
+def _scopes(handler: str, pool: str | None, destination: str, tenant: str, credential: str | None) -> list[Gate]:
+    names = {GateKind.DESTINATION: destination, GateKind.TENANT: tenant, GateKind.CREDENTIAL: credential}
+    return [
+        Gate(GateKind.ALL),
+        *(Gate(GateKind.HANDLER, name) for name in handler_names(handler, pool)),
+        *(Gate(kind, name) for kind, name in names.items() if name),
+    ]
 
 
 # --- operators ---------------------------------------------------------------------------------------
@@ -236,20 +248,20 @@ def end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, rea
 
 def list_active(tx: Tx, now: int) -> tuple[PauseView, ...]:
     """Return the active pauses, oldest first."""
-    return tuple(pause for pause in _unsettled_pauses(tx) if pause.in_force(now))
+    return tuple(pause for pause in map(build_view, tx.rows(sql("pause_list"))) if pause.in_force(now))
 
 
 def paused_scopes(tx: Tx, now: int) -> set[Gate]:
-    """Return every paused scope, however many there are."""
-    return {gate_of(pause) for pause in map(build_view, tx.rows(sql("pause_list"), (2**62,))) if pause.in_force(now)}
+    """Return the paused scopes."""
+    return set(map(gate_of, list_active(tx, now)))
 
 
 def load_active(tx: Tx, now: int) -> ActivePauses:
     """Load the active pauses and the credential scopes needed to match deliveries against them."""
     active_pauses = list_active(tx, now)
     credentials: dict[str, str] = {}
-    if any(pause.kind == "credential" for pause in active_pauses):
-        credentials = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,))}
+    if paused_credentials := [pause.name for pause in active_pauses if pause.kind == "credential"]:
+        credentials = dict(tx.rows(sql("destinations_of_credentials"), (gates.names_json(paused_credentials),)))
     routes = pools.django_queue_routes(tx, map(gate_of, active_pauses))
     return ActivePauses(active_pauses, credentials, {route.handler: str(route.pool) for route in routes})
 
@@ -267,17 +279,31 @@ def pauses_for_delivery(
 # --- ages --------------------------------------------------------------------------------------------
 
 
-def age_stopping_pauses(tx: Tx) -> list[PauseView]:
-    """Return the pauses whose duration does not count towards a delivery's ``max_age``. Usually there are none.
+def is_aging_stopped(tx: Tx) -> bool:
+    """Return whether :func:`age_stopping_pauses` has any pause. Usually it has none."""
+    return bool(tx.rows(sql("pause_stops_age"))[0][0])
+
+
+def age_stopping_pauses(tx: Tx, scopes: Collection[Gate] | None = None) -> list[PauseView]:
+    """Return the pauses whose duration does not count towards a delivery's ``max_age``, in ``scopes`` or anywhere.
 
     An ended pause is included until the deadlines of its deliveries have been extended.
     """
-    return [pause for pause in _unsettled_pauses(tx) if pause.age == "stop"]
+    if scopes is None:
+        return [build_view(row) for row in tx.rows(sql("pauses_stopping_age"))]
+    rows = tx.rows(sql("pauses_stopping_age_named"), (gates.names_json(gate.name for gate in scopes),))
+    return [pause for pause in map(build_view, rows) if gate_of(pause) in scopes]
 
 
-def _unsettled_pauses(tx: Tx) -> list[PauseView]:
-    """Return the pauses that are active, or have ended but still owe deadline extensions to deliveries."""
-    return [build_view(row) for row in tx.rows(sql("pause_list"), (_MAX_LISTED,))]
+def uncredited_times(tx: Tx, now: int, rows: Collection[DeadlineRow]) -> dict[int, int]:
+    """Return :func:`uncredited_pause_us` by seq, reading only the pauses of these deliveries' scopes."""
+    by_scope = defaultdict(list)
+    for pause in age_stopping_pauses(tx, {gate for row in rows for gate in row.scopes}) if rows else ():
+        by_scope[gate_of(pause)].append(pause)
+    return {
+        row.seq: uncredited_pause_us(row, [pause for gate in row.scopes for pause in by_scope.get(gate, ())], now)
+        for row in rows
+    }
 
 
 def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
@@ -285,11 +311,7 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
 
     For a running delivery, only the time before the attempt started counts.
     """
-    spans = [
-        (pause.paused_at, pause.over_at)
-        for pause in pauses
-        if _covers(pause, handler_names(row.handler, row.pool), row.destination, row.tenant, row.credential)
-    ]
+    spans = [(pause.paused_at, pause.over_at) for pause in pauses if gate_of(pause) in row.scopes]
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
     return paused_us(spans, since, until)

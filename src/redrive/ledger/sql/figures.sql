@@ -56,9 +56,9 @@ SELECT slots, webhook_slots FROM {schema}.worker
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND routes LIKE $3::text ORDER BY worker DESC LIMIT $2::bigint
 
 -- name: figures_tenants
--- Each tenant's attempt count, and total and maximum queue wait time. $1 since $2 cap
+-- Each tenant's attempt count, and total and maximum queue wait time. $1 since
 SELECT tenant, sum(served)::bigint, sum(dwell)::bigint, max(dwell_max) FROM {schema}.tenant_minute
-WHERE minute >= $1::bigint GROUP BY tenant LIMIT $2::bigint
+WHERE minute >= $1::bigint GROUP BY tenant
 
 -- name: figures_shares (postgres)
 -- The shares (tenants) with ready or parked deliveries, by loose index scan, each with its first delivery and due time.

@@ -41,13 +41,32 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
 FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name IN (SELECT key FROM json_each($1::text::json))
 
 -- name: gate_list
--- All gate rows, as gates.StoredGate. $1 limit
+-- All gate rows, or only those of one kind or origin, as gates.StoredGate. $1 kind or null $2 origin or null
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
-FROM {schema}.gate g ORDER BY g.kind, g.name LIMIT $1::bigint
+FROM {schema}.gate g
+WHERE ($1::smallint IS NULL OR g.kind = $1::smallint) AND ($2::text IS NULL OR g.origin = $2::text) ORDER BY g.kind, g.name
+
+-- name: gate_list_blocked
+-- The gates that are blocked or whose circuit breaker is not closed, as gates.StoredGate. $1 now
+SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
+       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
+       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
+       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+FROM {schema}.gate g WHERE g.blocked_until > $1::bigint OR g.breaker <> 0 ORDER BY g.kind, g.name
+
+-- name: gate_capacities
+-- The columns that decide how many attempts each restricted scope allows: see throttled.read_restrictions.
+SELECT g.kind, g.name, g.interval_ns, g.burst, g.tat_ns, g.breaker,
+       greatest(g.paused_until, g.blocked_until, CASE WHEN g.breaker <> 0 THEN g.breaker_until ELSE 0 END),
+       CASE WHEN g.concurrency IS NOT NULL THEN g.concurrency - (
+         SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
+         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1) END
+FROM {schema}.gate g
 
 -- name: gate_seen (postgres)
 -- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
@@ -120,6 +139,11 @@ UNION SELECT json_extract(r.value, '$[0]') FROM worker w, json_each(w.routes) r 
 -- name: credential_of
 -- The credential scope of a webhook destination. $1 destination
 SELECT credential FROM {schema}.destination WHERE destination_id = $1::text
+
+-- name: destinations_of_credentials
+-- The webhook destinations of these credential scopes, each with its scope. $1 JSON object whose keys are the scopes
+SELECT destination_id, credential FROM {schema}.destination
+WHERE credential IN (SELECT key FROM json_each($1::text::json)) ORDER BY destination_id
 
 -- name: gate_limit_set
 -- Set a scope's limits. Changing the rate or burst resets the token bucket to full.

@@ -111,5 +111,5 @@ WHERE state = 'releasing' OR released > delivered + failed
    OR (state = 'halted' AND (expires_at > $1::bigint OR second_person = 0))
 
 -- name: metrics_weights
--- Tenants with a non-default weight. $1 GateKind.TENANT $2 limit
-SELECT name, weight FROM {schema}.gate WHERE kind = $1::smallint AND weight <> 1 ORDER BY name LIMIT $2::bigint
+-- Tenants with a non-default weight. $1 GateKind.TENANT
+SELECT name, weight FROM {schema}.gate WHERE kind = $1::smallint AND weight <> 1

@@ -30,14 +30,24 @@ SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_a
 FROM {schema}.pause WHERE kind = $1::smallint AND name = $2::text ORDER BY pause DESC LIMIT $3::bigint
 
 -- name: pause_list
--- Pauses that are active or still have deadlines to extend, as pauses.view. $1 limit
+-- The pauses that have not been ended, as pauses.view. Some may have expired.
 SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
-FROM {schema}.pause WHERE swept_at IS NULL ORDER BY pause LIMIT $1::bigint
+FROM {schema}.pause WHERE swept_at IS NULL AND ended_at IS NULL ORDER BY pause
 
--- name: pause_credentials
--- Destinations that name a credential scope. $1 limit
-SELECT destination_id, credential FROM {schema}.destination WHERE credential IS NOT NULL
-ORDER BY destination_id LIMIT $1::bigint
+-- name: pause_stops_age
+-- Whether any pause stops aging, or did and still has deadlines to extend.
+SELECT EXISTS (SELECT 1 FROM {schema}.pause WHERE swept_at IS NULL AND stops_age = 1)
+
+-- name: pauses_stopping_age
+-- The pauses of pause_stops_age, as pauses.view.
+SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+FROM {schema}.pause WHERE swept_at IS NULL AND stops_age = 1 ORDER BY pause
+
+-- name: pauses_stopping_age_named
+-- Like pauses_stopping_age, for the scopes of any kind with these names. $1 JSON object whose keys are the names
+SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+FROM {schema}.pause
+WHERE swept_at IS NULL AND stops_age = 1 AND kind IN (0, 1, 2, 3, 4) AND name IN (SELECT key FROM json_each($1::text::json))
 
 -- name: pause_next
 -- Lock the first unlocked pause that is over but not fully processed, as pauses.view. $1 now

@@ -1,30 +1,26 @@
 """Recent worker statistics: throughput and fairness by tenant, lock contention and limit utilisation.
 
-Workers store these statistics per minute. Every query is bounded.
+Workers store these statistics per minute.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
 
 from redrive.domain import fairness
-from redrive.domain.gates import GateKind, Rate
+from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import compute_share_id
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
+from redrive.ledger.stats import backlog
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US, is_gate_closed
 from redrive.ledger.tables.stuck import read_reports
 from redrive.ledger.tx import Tx
-
-_MAX_TENANTS: Final = 20_000
-_MAX_CHECKED: Final = 500
-"""Maximum number of waiting tenants that are checked for throttling."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,12 +106,12 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         TenantStatistics(
             name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), wait_us // max(served, 1), max_wait
         )
-        for name, served, wait_us, max_wait in tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
+        for name, served, wait_us, max_wait in tx.rows(sql("figures_tenants"), (since,))
     ]
     tenants.sort(key=lambda stats: (-stats.dwell_us, stats.tenant))
     weighted_attempts = {stats.tenant: stats.served / stats.weight for stats in tenants}
     waiting_service, starved_count, throttled_count = _waiting_tenants(
-        tx, now, weighted_attempts, has_limits=bool(gate_views)
+        tx, now, weighted_attempts, {view.gate for view in gate_views if is_gate_closed(view, now)}
     )
     served = sum(stats.served for stats in tenants)
     total_wait_us = sum(stats.dwell_us * stats.served for stats in tenants)
@@ -154,7 +150,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
 
 
 def _waiting_tenants(
-    tx: Tx, now: int, weighted_attempts: Mapping[str, float], *, has_limits: bool
+    tx: Tx, now: int, weighted_attempts: Mapping[str, float], closed: set[Gate]
 ) -> tuple[list[float], int, int]:
     """Measure how fairly the tenants with due deliveries are being served.
 
@@ -166,23 +162,18 @@ def _waiting_tenants(
     # Each handler's queue (route) has three lanes: first attempts, retries and replays.
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         for lane in range(3):
-            for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, _MAX_TENANTS)):
+            for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, ALL_ROWS)):
                 if share and due_at <= now:
                     oldest_due[share] = min(oldest_due.get(share, (due_at, seq)), (due_at, seq))
-    waiting, starved_count, throttled_count = [], 0, 0
-    for index, (share, (due_at, seq)) in enumerate(oldest_due.items()):
-        if has_limits and index < _MAX_CHECKED and _is_throttled(tx, now, seq):
-            throttled_count += 1
+    examples = backlog.load_deliveries(tx, now, [seq for _, seq in oldest_due.values()] if closed else [])
+    throttled_seqs = {example.seq for example in examples if not closed.isdisjoint(example.scopes)}
+    waiting, starved_count = [], 0
+    for share, (due_at, seq) in oldest_due.items():
+        if seq in throttled_seqs:
             continue
         waiting.append(by_share.get(share, 0.0))
         starved_count += share not in by_share and due_at <= now - MINUTE
-    return waiting, starved_count, throttled_count
-
-
-def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
-    """Return whether a limit, pause, block or circuit breaker holds back the delivery with row key ``seq``."""
-    _, handler, tenant, _, destination, *_ = tx.rows(sql("show"), (seq,))[0]
-    return any(is_gate_closed(view, now) for view in gates.gates_for_delivery(tx, now, handler, destination, tenant))
+    return waiting, starved_count, len(throttled_seqs)
 
 
 def _gate_statistics(

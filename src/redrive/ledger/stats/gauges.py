@@ -13,7 +13,7 @@ from redrive.domain.schedule import MAX_WAIT
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import destination_names
@@ -26,7 +26,6 @@ COUNT_CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
 """Maximum exact count of unfinished deliveries and dead letters. Above it, PostgreSQL uses planner estimates."""
 MAX_STOPPED_DESTINATIONS: Final = 100
 """Maximum number of paused destinations, and of disabled destinations, that are reported by name."""
-_MAX_TENANTS: Final = 1000
 _MAX_REPLAYS: Final = 100
 
 
@@ -83,7 +82,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     prefer_index_scans(tx, sort=False)
     cap = COUNT_CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
-    dead_letters, oldest_dead_at = tx.rows(sql("metrics_letters"), (cap, _MAX_TENANTS))[0]
+    dead_letters, oldest_dead_at = tx.rows(sql("metrics_letters"), (cap, ALL_ROWS))[0]
     active_pauses = pauses.list_active(tx, now)
     pauses_by_kind = dict.fromkeys((kind.label for kind in GateKind), 0)
     for pause in active_pauses:
@@ -128,9 +127,9 @@ def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[Stop
 
 def _jain_index(tx: Tx, now: int) -> float | None:
     """Return Jain's fairness index of the tenants' weighted attempt counts since the previous minute began."""
-    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _MAX_TENANTS)))
+    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT),)))
     since = now - now % MINUTE - MINUTE
-    served = tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
+    served = tx.rows(sql("figures_tenants"), (since,))
     return fairness.jain_index(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
 
 

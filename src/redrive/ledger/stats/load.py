@@ -26,9 +26,9 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
-from redrive.ledger.stats.throttled import scan_due
+from redrive.ledger.stats.throttled import free_capacities, scan_due
 from redrive.ledger.tx import Tx
 
 WINDOW_US: Final = 300_000_000
@@ -41,10 +41,9 @@ _SHORTER_WINDOWS_US: Final = (60_000_000, 10_000_000, 1_000_000)
 _ORDER_SKEW_US: Final = 10_000_000
 """Allowance for seq order and timestamp order diverging under concurrent transactions."""
 _FINISHED_SAMPLE_SIZE: Final = 2_000
-MAX_ROUTES: Final = 1_000
-MAX_WORKERS: Final = 1_000
-_MAX_LIMITED_SCOPES: Final = 50
-"""Maximum number of limited scopes with due deliveries that ``status`` checks for overload."""
+MAX_ROUTES: Final = ALL_ROWS
+MAX_WORKERS: Final = ALL_ROWS
+_MEASURED_KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
 
 
 class WaitCondition(enum.IntEnum):
@@ -238,8 +237,7 @@ class LoadMeter:
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
         tx = with_cached_reads(tx)
         self.tx, self.now, self.window_us = tx, now, window_us
-        self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.list_gates(tx, now)}
-        """The limits and state of each restricted scope, such as a tenant or destination."""
+        self._limits: dict[Gate, GateView | None] = {}
         prefer_index_scans(tx)
         # The handler names and the number of slots of each live worker.
         self.fleet = [
@@ -254,6 +252,17 @@ class LoadMeter:
         )
         self.names = ScopeFormatter(tx)
         self._arrivals: dict[tuple[Gate, int], float] = {}
+
+    @cached_property
+    def gates(self) -> Mapping[Gate, GateView]:
+        """The limits and state of every restricted scope. :meth:`limits` is cheaper for known scopes."""
+        return {view.gate: view for view in gates.list_gates(self.tx, self.now)}
+
+    def limits(self, scopes: Sequence[Gate]) -> list[GateView]:
+        """Return the state of those scopes that have restrictions, and read the new ones in one query."""
+        unread = [scope for scope in scopes if scope not in self._limits]
+        self._limits |= dict.fromkeys(unread) | {view.gate: view for view in gates.find_many(self.tx, self.now, unread)}
+        return [view for scope in scopes if (view := self._limits[scope])]
 
     def load_arrivals(self, scopes: Sequence[Gate], window_us: int) -> None:
         """Measure the arrival rates of several scopes over ``window_us`` and over the last minute, in one query.
@@ -311,7 +320,7 @@ class LoadMeter:
         slots, attempt_us = sum(worker_slots), self.attempt_us
         if worker_slots and not slots:  # older releases do not report their slots
             slots, attempt_us = len(worker_slots), None
-        views = [self.gates[scope] for scope in scopes if scope in self.gates]
+        views = self.limits(scopes)
         rate_gate, rate = _tightest_rate(views)
         concurrency_gate, max_concurrency = _tightest_concurrency(views)
         capacity = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, max_concurrency)
@@ -411,21 +420,22 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
 
 def limited_overloads(meter: LoadMeter) -> list[Load]:
     """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
-    limited_gates = [
-        view.gate
-        for view in meter.gates.values()
-        if (view.rate is not None or view.concurrency is not None)
-        and view.gate.kind in (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
-    ]
-    if not limited_gates:
+    capacities = free_capacities(meter.tx, meter.now)
+    if all(gate.kind not in _MEASURED_KINDS for gate in capacities):
         return []
     scan, groups = scan_due(meter.tx, meter.now, None), defaultdict(list)
     for group in scan.groups:
         for scope in group.scopes:
             groups[scope].append(group)
-    backlogged = [gate for gate in limited_gates if gate in groups][:_MAX_LIMITED_SCOPES]
-    meter.load_arrivals([_EVERYTHING, *backlogged], meter.window_us)
+    # Only a scope that cannot start its whole backlog at once, and that still receives work, can be overloaded.
+    measured = sorted(gate for gate in groups if gate.kind in _MEASURED_KINDS)
+    behind = [gate for gate in measured if scan.total(groups[gate]).count > capacities[gate]]
+    if behind:
+        meter.load_arrivals([_EVERYTHING, *behind], meter.window_us)
+    growing = [gate for gate in behind if meter.arrival_rate(gate, MINUTE)]
+    backlogged = [view.gate for view in meter.limits(growing) if view.rate or view.concurrency]
     meter.names.load(backlogged)
+    meter.limits([scope for gate in backlogged for scope in meter.enclosing_scopes(gate)[0]])
     loads = (meter.load(gate, scan.total(groups[gate])) for gate in backlogged)
     return [load for load in loads if load.over]
 

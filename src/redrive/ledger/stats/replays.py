@@ -58,11 +58,14 @@ def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup
 
 
 def _find_blocked(tx: Tx, now: int, view: RedriveView, groups: Sequence[QueuedGroup]) -> Iterator[BlockedGroup]:
-    limits = {gate_view.gate: gate_view for gate_view in gates.list_gates(tx, now)} if groups else {}
-    has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
+    limits = {view.gate: view for view in (gates.list_gates(tx, now, GateKind.CREDENTIAL) if groups else ())}
+    has_credentials = bool(limits)
+    scopes_of = {
+        group: (Gate(GateKind.ALL), *limit_scopes(group.handler, group.tenant, group.destination)) for group in groups
+    }
+    limits |= {view.gate: view for view in gates.find_many(tx, now, set().union(*scopes_of.values()))}
     for group in groups:
-        destination_gate = Gate(GateKind.DESTINATION, group.destination)
-        scopes = (Gate(GateKind.ALL), *limit_scopes(group.handler, group.tenant, group.destination))
+        destination_gate, scopes = Gate(GateKind.DESTINATION, group.destination), scopes_of[group]
         scope_limits = [(gate, limits.get(gate)) for gate in scopes]
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
             scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))

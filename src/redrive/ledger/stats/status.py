@@ -9,14 +9,12 @@ from typing import Final
 
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.envelope import CURRENT_VERSION
-from redrive.domain.gates import Breaker
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import gates, pauses
-from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.load import overloads
 from redrive.ledger.tables import pools, stuck
@@ -26,8 +24,7 @@ COUNT_CAP: Final = 100_000
 """Cap on the counts of finished deliveries and of each group of waiting deliveries."""
 LIVE_CAP: Final = 1_000_000
 """Cap on the count of unfinished deliveries. It is an index-only scan of about 50 million entries a second."""
-_MAX_ROWS: Final = 1000
-_MAX_DISABLED: Final = 100
+MAX_DISABLED: Final = 100
 _MAX_BLOCKED: Final = 20
 
 
@@ -47,7 +44,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     workers = _live_workers(tx, now)
     due, oldest_due, unclaimed = _summarize_waiting(tx, now, workers)
     dispositions, held, held_by_operator, blocked = _count_by_state(tx, leases)
-    blocked_scopes = _blocked_scopes(tx, now)
+    blocked_scopes = gates.list_blocked(tx, now)
     duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (COUNT_CAP + 1,))[0]
     return StatusView(
         environment=environment,
@@ -64,7 +61,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         held=held,
         held_singly=held_by_operator,
         held_in_order=blocked,
-        disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (_MAX_DISABLED,))),
+        disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (MAX_DISABLED,))),
         pauses=pauses.list_active(tx, now),
         dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (COUNT_CAP + 1,))[0][0]),
         workers=workers,
@@ -79,15 +76,6 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         closed_total=len(blocked_scopes),
         stuck_handlers=stuck.by_handler(tx, now),
     )
-
-
-def _blocked_scopes(tx: Tx, now: int) -> list[GateView]:
-    """Return the scopes that are blocked or whose circuit breaker is not closed. Only restricted scopes have rows."""
-    return [
-        view
-        for view in gates.list_gates(tx, now)
-        if view.blocked_until_at is not None or view.breaker != Breaker.CLOSED.label
-    ]
 
 
 def _wal_defect(tx: Tx) -> str | None:
@@ -114,7 +102,7 @@ def _live_workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
             seen_at,
         )
         for name, host, pid, version, routes, started_at, seen_at in tx.rows(
-            sql("workers_seen"), (now - LIVE_US, _MAX_ROWS)
+            sql("workers_seen"), (now - LIVE_US, ALL_ROWS)
         )
     )
 
@@ -127,11 +115,11 @@ def _summarize_waiting(
     Held deliveries are excluded.
     """
     served_routes = {route for worker in workers for route in worker.routes} | {(ALERT, CURRENT_VERSION)}
-    total, oldest, *_ = tx.rows(sql("due"), (now, COUNT_CAP + 1, _MAX_ROWS))[0]
+    total, oldest, *_ = tx.rows(sql("due"), (now, COUNT_CAP + 1, ALL_ROWS))[0]
     unserved_pools = pools.unserved_pools(tx, now)
     unserved = {
         route.route_id: (route.handler, route.envelope_version, unserved_pools.get(route.route_id, ""))
-        for route in pools.waiting_routes(tx, now)[:_MAX_ROWS]
+        for route in pools.waiting_routes(tx, now)
         if (executor_of(route.handler), route.envelope_version) not in served_routes or route.route_id in unserved_pools
     }
     waiting = Counter[tuple[str, int, str]]()

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
+from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind, available_tokens, refilled_at
 from redrive.domain.identity import compute_share_id
 from redrive.domain.pools import handler_names
 from redrive.ledger.limits import gates
@@ -26,8 +26,8 @@ from redrive.ledger.tx import Tx, int_array
 
 MAX_DUE: Final = 100_000
 """Number of due deliveries that one scan reads."""
-MAX_FLOWS: Final = 10_000
-"""Maximum number of flows to classify one by one. The rest count as startable."""
+MAX_FLOWS: Final = MAX_DUE
+"""Maximum number of flows to classify one by one. A scan that reaches it is reported as partial."""
 REOPEN_GRACE_US: Final = 1_000_000
 """A scope that reopens within this time does not count as blocked, because even a burst worker waits for it."""
 _UNLIMITED: Final = FOREVER
@@ -71,9 +71,38 @@ class DueWork:
     """Earliest time at which a blocked delivery can start. None if all of them are paused indefinitely."""
 
 
-def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
-    """Map each blocked scope to the time it reopens. Concurrency limits are excluded, since slots free up any time."""
-    reopen_times = {view.gate: reopens_at(view) for view in gates.list_gates(tx, now)}
+class Restriction(NamedTuple):
+    """The state of a scope that can keep attempts from starting."""
+
+    capacity: int
+    """Number of attempts that may start now."""
+    reopens_at: int
+    """See :func:`reopens_at`."""
+
+
+@shared_result
+def read_restrictions(tx: Tx, now: int) -> Mapping[Gate, Restriction]:
+    """Return every scope that limits attempts. Each tenant can have one, so this reads only the columns that matter."""
+    restrictions, kinds = {}, tuple(GateKind)
+    for kind, name, interval_ns, burst, tat_ns, breaker, closed_until, permits in tx.rows(sql("gate_capacities")):
+        tokens = None if interval_ns is None else available_tokens(tat_ns, interval_ns, burst, now)
+        if tokens == 0:
+            closed_until = max(closed_until, refilled_at(tat_ns, interval_ns, burst, 1))
+        allowances = (permits, tokens, 1 if breaker else None, 0 if closed_until > now else None)
+        if (capacity := min((n for n in allowances if n is not None), default=None)) is not None:
+            restrictions[Gate(kinds[kind], name)] = Restriction(max(0, capacity), closed_until)
+    return restrictions
+
+
+def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> dict[Gate, int]:
+    """Map each blocked scope, or each among ``scopes``, to the time it reopens.
+
+    Concurrency limits are excluded, since slots free up any time.
+    """
+    if scopes is None:
+        reopen_times = {gate: restriction.reopens_at for gate, restriction in read_restrictions(tx, now).items()}
+    else:
+        reopen_times = {view.gate: reopens_at(view) for view in gates.find_many(tx, now, scopes)}
     return {gate: until for gate, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
 
 
@@ -87,14 +116,7 @@ def reopens_at(view: GateView) -> int:
 @shared_result
 def free_capacities(tx: Tx, now: int) -> Mapping[Gate, int]:
     """Map each restricted scope to the number of attempts that it allows to start now."""
-    capacities = {}
-    for view in gates.list_gates(tx, now):
-        permits = None if view.concurrency is None else view.concurrency - view.in_use
-        trials = None if view.breaker == Breaker.CLOSED.label else 1
-        allowances = [n for n in (permits, view.tokens, trials, 0 if reopens_at(view) > now else None) if n is not None]
-        if allowances:
-            capacities[view.gate] = max(0, min(allowances))
-    return capacities
+    return {gate: restriction.capacity for gate, restriction in read_restrictions(tx, now).items()}
 
 
 def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: RouteFilter | None = None) -> DueWork:
