@@ -113,6 +113,12 @@ def test_ledger_parameters_replace_an_ssl_context(app):
     assert tls.items() <= connection_parameters(app).items()
 
 
+def test_ledger_parameters_remove_startup_options_that_a_pooler_would_refuse(app):
+    engine = engine_for(ASYNCPG, connect_args={"server_settings": {"timezone": "UTC"}})
+    app.bind(engine, ledger_parameters={"options": ""})
+    assert not connection_parameters(app).get("options")
+
+
 def test_listener_supplies_credentials_but_cannot_change_the_database(app):
     engine, changes = engine_for(PSYCOPG), {"sslmode": "require"}
     app.bind(engine)

@@ -1,9 +1,11 @@
 """The application's egress proxy, and a destination's own."""
 
 import asyncio
+import os
 import socket
 from base64 import b64encode
 from ipaddress import ip_address
+from pathlib import Path
 
 import pytest
 from tests.support.cli_rig import ok, run
@@ -11,20 +13,35 @@ from tests.support.endpoints_rig import add_internal
 from tests.support.scripted_server import ReadRequest, ScriptedServer, Send, Tunnel
 
 from redrive import AddressPolicy, DestinationSettings
+from redrive.client import Client
+from redrive.errors import LedgerUnavailable, Unauthenticated
 from redrive.webhooks.endpoint_addresses import InternalHosts
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import HttpEndpoint, Proxy, Request, Sender
+from redrive.webhooks.sender import HttpEndpoint, Proxy, Request, Sender, dial
 from redrive.webhooks.sender.resolver import SystemResolver
 
 pytestmark = pytest.mark.slow
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 TOKEN = b64encode(b"me:hunter2@/:")
+UNAUTHORIZED = [ReadRequest(), Send(b"HTTP/1.1 401 No\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")]
 
 
 @pytest.fixture
 def proxy():
     with ScriptedServer([ReadRequest(), Tunnel()]) as server:
         yield server
+
+
+@pytest.fixture
+def public_loopback(monkeypatch):
+    """Route requests to the test's servers as if their address were public."""
+    monkeypatch.setattr(dial, "_PUBLIC_ONLY", AddressPolicy.build(["127.0.0.1/32"]))
+
+
+@pytest.fixture(autouse=True)
+def no_proxy_variables(monkeypatch):
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
 
 
 def url_of(proxy):
@@ -49,6 +66,7 @@ def test_webhooks_endpoints_and_test_requests_use_the_proxy(saas, proxy, caplog)
 
 
 @on_sqlite
+@pytest.mark.usefixtures("public_loopback")
 def test_alerts_use_the_proxy_and_commands_hide_its_password(saas, proxy, monkeypatch):
     monkeypatch.setenv("REDRIVE_LEDGER", saas.url)
     monkeypatch.setenv("REDRIVE_PROXY", url_of(proxy))
@@ -86,6 +104,75 @@ def test_private_service_is_reached_directly(saas, proxy):
     assert (len(saas.received("/jobs")), proxy.connections) == (1, 0)
 
 
+@on_sqlite
+@pytest.mark.parametrize("by_name", ["true", "false"])
+def test_private_alert_receiver_is_reached_directly(saas, proxy, monkeypatch, by_name):
+    monkeypatch.setenv("REDRIVE_PROXY", url_of(proxy))
+    monkeypatch.setenv("REDRIVE_PROXY_BY_NAME", by_name)
+    monkeypatch.setenv("REDRIVE_ALERTS", saas.hooks.url("/alerts"))
+    ok("check", "--test-alert", "--ledger", saas.url)
+    assert (len(saas.received("/alerts")), proxy.connections) == (1, 0)
+
+
+@on_sqlite
+@pytest.mark.parametrize("variable", ["HTTPS_PROXY", "http_proxy"])
+def test_check_reports_an_ignored_proxy_variable(saas, proxy, monkeypatch, variable):
+    def proxy_states():
+        result = ok("check", "--ledger", saas.url, "-o", "json")
+        assert "hunter2" not in result.out + result.err
+        return [(row["state"], variable in str(row)) for row in result.json["checks"] if row["check"] == "proxy"]
+
+    assert proxy_states() == []
+    monkeypatch.setenv(variable, url_of(proxy))
+    assert proxy_states() == [("warning", True)]
+    monkeypatch.setenv("REDRIVE_PROXY", f"env:{variable}")
+    assert proxy_states() == [("ok", False)]
+    monkeypatch.delenv(variable)
+    assert proxy_states() == [("warning", True)]
+
+
+@pytest.mark.parametrize("is_public", [True, False])
+def test_client_uses_the_proxy_only_for_a_public_address(proxy, request, is_public):
+    if is_public:
+        request.getfixturevalue("public_loopback")
+    with (
+        ScriptedServer(UNAUTHORIZED) as api,
+        Client(f"http://127.0.0.1:{api.port}", "token", proxy=url_of(proxy)) as client,
+        pytest.raises(Unauthenticated),
+    ):
+        client.operations.dead_letter_counts()
+    assert [TOKEN in connect for connect in proxy.requests] == [True] * is_public
+    assert [TOKEN in api_request for api_request in api.requests] == [False]
+
+
+@pytest.mark.usefixtures("public_loopback")
+def test_client_reports_a_refusing_proxy_or_an_ignored_variable(monkeypatch):
+    with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 407 No\r\n\r\n")]) as proxy, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        monkeypatch.setenv("HTTPS_PROXY", url_of(proxy))
+        for setting, cause in ((None, "HTTPS_PROXY"), ("env:HTTPS_PROXY", "407 No")):
+            with Client(url, "token", patience_s=0, proxy=setting) as client, pytest.raises(LedgerUnavailable) as error:
+                client.operations.dead_letter_counts()
+            text = f"{error.value.message} {error.value.hint}"
+            assert (cause in text, "hunter2" in text) == (True, False)
+    assert proxy.connections == 1
+
+
+@pytest.mark.usefixtures("public_loopback")
+@pytest.mark.parametrize(("in_file", "tunnels"), [((), 1), (("ledger",), 1), (("ledger", "proxy"), 1), (("proxy",), 0)])
+def test_remote_command_uses_the_proxy_unless_it_is_for_another_ledger(proxy, tmp_path, monkeypatch, in_file, tunnels):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("REDRIVE_TOKEN", "token")
+    with ScriptedServer(UNAUTHORIZED) as api:
+        settings = {"ledger": f"http://127.0.0.1:{api.port}", "proxy": url_of(proxy)}
+        Path("redrive.toml").write_text("\n".join(f'{name} = "{settings.pop(name)}"' for name in in_file))
+        for name, value in settings.items():
+            monkeypatch.setenv(f"REDRIVE_{name.upper()}", value)
+        assert run("failures", "-o", "json").error["code"] == Unauthenticated.code
+    assert (api.connections, proxy.connections) == (1, tunnels)
+
+
 @pytest.mark.parametrize(
     ("host", "addresses", "is_requested"),
     [
@@ -117,6 +204,7 @@ def test_connecting_by_name_keeps_the_ssrf_checks(host, addresses, is_requested)
 
 @on_sqlite
 @pytest.mark.parametrize(("status", "remedy"), [(403, "proxy_by_name"), (407, "credentials")])
+@pytest.mark.usefixtures("public_loopback")
 def test_refusal_by_the_proxy_names_the_remedy(saas, monkeypatch, status, remedy):
     saas.app.destinations.add("orders", DestinationSettings(saas.hooks.url("/"), allow_http=True))
     with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 %d No\r\n\r\n" % status)]) as proxy:

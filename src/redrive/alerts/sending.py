@@ -132,7 +132,7 @@ class _FixedLease(LeaseGuard):
 async def _post(webhook: AlertWebhook, lease: Lease) -> NoticeResponse:
     """Post a notice. Every failure is retried, because the operator may still correct the URL or the receiver."""
     try:
-        proxy = None if webhook.proxy is None else webhook.proxy.choose()
+        proxy = None if webhook.proxy is None else webhook.proxy.choose(is_internal=True)
     except SecretUnavailable as exc:
         _log.error("%s", exc)
         return NoticeResponse(Outcome(OutcomeKind.RETRYABLE, Category.PROXY))

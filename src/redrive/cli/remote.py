@@ -26,7 +26,9 @@ class RemoteApp(Client):
         if not token:
             hint = "create one on a host with database access: redrive token create --role ROLE"
             raise ConfigError("REDRIVE_TOKEN must be set to an API token", param="token", hint=hint)
-        super().__init__(settings.ledger, token)
+        # The proxy in a file for another ledger URL belongs to the workers' network, which this host may not reach.
+        uses_proxy = settings.origin("proxy") in ("env REDRIVE_PROXY", settings.origin("ledger"))
+        super().__init__(settings.ledger, token, proxy=settings.proxy if uses_proxy else None)
         # Send an explicit choice of the tenant "default", or the server would use the token's own tenant instead.
         if actor is not None and actor.selected_tenant == "default":
             self._http = self._http.acting_as(actor)

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from redrive.client.tenant_schedules import RemoteTenantSchedules
     from redrive.client.tokens import RemoteTokens
     from redrive.doctor.diagnosis import Diagnosis
+    from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.publish import Event
 
 
@@ -61,13 +62,24 @@ class Client(EraseTenantMixin, VerbsMixin):
         token: API token from ``redrive token create``.
         timeout_s: Timeout of each socket operation, in seconds.
         patience_s: Total seconds to keep retrying after temporary errors.
+        proxy: HTTP CONNECT proxy for a server with a public address: a URL, which may have credentials, or
+            ``env:NAME``.
 
     Raises:
         ConfigError: The URL or the token is malformed.
+        InvalidInput: The proxy is malformed.
     """
 
-    def __init__(self, url: str, token: str, *, timeout_s: float = 30.0, patience_s: float = 30.0) -> None:
-        self._http = Http(url, token, timeout_s, patience_s)
+    def __init__(
+        self,
+        url: str,
+        token: str,
+        *,
+        timeout_s: float = 30.0,
+        patience_s: float = 30.0,
+        proxy: str | ProxySetting | None = None,
+    ) -> None:
+        self._http = Http(url, token, timeout_s, patience_s, proxy)
         self.ledger = RemoteClock(self._http.where)
 
     def close(self) -> None:

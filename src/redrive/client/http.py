@@ -51,7 +51,7 @@ class Http:
     ``timeout_s`` limits each socket operation, and ``patience_s`` limits the total time spent retrying a request.
     """
 
-    def __init__(self, url: str, token: str, timeout_s: float, patience_s: float) -> None:
+    def __init__(self, url: str, token: str, timeout_s: float, patience_s: float, proxy: object = None) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ConfigError("the API URL must start with http:// or https:// and include a host", param="url")
@@ -60,7 +60,12 @@ class Http:
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         """The server's scheme, host and port, without credentials, so that errors can quote it."""
-        self._pool = ClientConnectionPool(self.where, timeout_s)
+        self._tunnel = None
+        if proxy is not None:
+            from redrive.client.tunnel import ClientTunnel  # slow to load
+
+            self._tunnel = ClientTunnel(proxy)
+        self._pool = ClientConnectionPool(self.where, timeout_s, self._tunnel)
         self._base_path = parts.path.rstrip("/") + API_PREFIX
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._retry_timeout_s = patience_s
@@ -136,7 +141,8 @@ class Http:
                 cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
                 if not idempotent or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= deadline:
                     reason = cause.strerror or str(cause) if isinstance(cause, OSError) else type(cause).__name__
-                    raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}") from exc
+                    hint = None if self._tunnel else _ignored_proxy_hint()
+                    raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}", hint=hint) from exc
                 time.sleep(min(1.0, max(0.0, deadline - time.monotonic())))
                 continue
             status, document, delay = response.status, _parse_body(response), _retry_after(response)
@@ -168,6 +174,13 @@ def format_path(template: str, **values: str) -> str:
         elif name == "destination" and not (value.startswith("dst_") and is_id(value)):
             values[name] = f"name:{value}"
     return template.format_map({name: value.strip() for name, value in values.items()})
+
+
+def _ignored_proxy_hint() -> str | None:
+    from redrive.webhooks.proxy_setting import proxy_variable  # slow to load
+
+    name = proxy_variable()
+    return name and f"{name} is ignored; to use it, set REDRIVE_PROXY=env:{name}, or pass Client(proxy='env:{name}')"
 
 
 def _parse_body(response: BaseHTTPResponse) -> Any:

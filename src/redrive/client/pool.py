@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import socket
 import time
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from urllib3 import BaseHTTPResponse, HTTPConnectionPool, HTTPResponse, connection_from_url
 from urllib3.connection import HTTPConnection, HTTPSConnection
@@ -13,6 +14,9 @@ from urllib3.exceptions import LocationValueError
 from redrive.errors import ConfigError
 from redrive.process import fork
 
+if TYPE_CHECKING:
+    from redrive.client.tunnel import ClientTunnel
+
 _MAX_IDLE: Final = 256
 _IDLE_S: Final = 2.0
 """Connections that were idle for longer are replaced, because the server may be about to close them."""
@@ -20,6 +24,14 @@ _IDLE_S: Final = 2.0
 
 class _Connection(HTTPConnection):
     _expires_at = 0.0
+
+    def __init__(self, *args: Any, tunnel: ClientTunnel | None, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._proxy_tunnel = tunnel
+
+    def _new_conn(self) -> socket.socket:
+        tunnel = self._proxy_tunnel
+        return (tunnel and tunnel.open(self.host, self.port, cast("float", self.timeout))) or super()._new_conn()
 
     def connect(self) -> None:
         """Connect, and make forked children drop their copy of the socket so that they cannot share the connection."""
@@ -45,8 +57,9 @@ class _TlsConnection(_Connection, HTTPSConnection):
 class ClientConnectionPool:
     """Keep-alive connections to one origin. Thread-safe."""
 
-    def __init__(self, origin: str, timeout_s: float) -> None:
+    def __init__(self, origin: str, timeout_s: float, tunnel: ClientTunnel | None = None) -> None:
         self._origin = origin
+        self._tunnel = tunnel
         self._timeout_s = timeout_s
         self._pool = self._create_pool()
         fork.register_after_fork(self, ClientConnectionPool._after_fork)
@@ -68,6 +81,7 @@ class ClientConnectionPool:
         except LocationValueError:
             raise ConfigError("the API's URL has an invalid host or port", param="url") from None
         pool.ConnectionCls = _TlsConnection if pool.scheme == "https" else _Connection
+        pool.conn_kw["tunnel"] = self._tunnel
         return pool
 
     def _after_fork(self) -> None:

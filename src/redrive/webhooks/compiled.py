@@ -161,12 +161,10 @@ class CompiledDestination:
         authorization = None
         if settings.proxy_authorization is not None:
             authorization = self._resolve(parse_ref(settings.proxy_authorization)).reveal()
-        proxy = self._proxy_config.choose(settings.proxy, self._resolve)
-        if proxy is None:
-            return None
-        if settings.proxy is None:  # an egress proxy usually cannot reach the application's own services
-            return replace(proxy, public_only=self.destination.is_internal)
-        return proxy if authorization is None else replace(proxy, authorization=authorization)
+        proxy = self._proxy_config.choose(settings.proxy, self._resolve, is_internal=self.destination.is_internal)
+        if proxy is None or settings.proxy is None or authorization is None:
+            return proxy
+        return replace(proxy, authorization=authorization)
 
     def _build_template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings

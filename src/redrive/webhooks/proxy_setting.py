@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from base64 import b64encode
 from collections.abc import Callable
@@ -26,8 +27,14 @@ class ProxyConfig:
     default: ProxySetting | None = None
     by_name: bool = False
 
-    def choose(self, own: str | None = None, read: Callable[[SecretRef], Secret] = resolve) -> Proxy | None:
-        """Return a destination's ``own`` proxy, or else the default. Raises :class:`SecretUnavailable`."""
+    def choose(
+        self, own: str | None = None, read: Callable[[SecretRef], Secret] = resolve, *, is_internal: bool = False
+    ) -> Proxy | None:
+        """Return a request's proxy: its destination's ``own``, or else the default. Raises :class:`SecretUnavailable`.
+
+        ``is_internal`` marks the operator's own servers: services, alert receivers and the API. An egress proxy usually
+        cannot reach their private addresses, so the default proxy applies only to their public ones.
+        """
         proxy = self.default if own is None else parse_proxy(own)
         if isinstance(proxy, SecretRef):
             try:
@@ -35,7 +42,13 @@ class ProxyConfig:
             except (InvalidInput, SecretUnavailable) as exc:
                 message = f"the proxy in {proxy} cannot be used: {exc.message}"
                 raise SecretUnavailable(message, param="proxy", hint=exc.hint) from None
-        return proxy and replace(proxy, by_name=self.by_name)
+        return proxy and replace(proxy, by_name=self.by_name, public_only=is_internal and own is None)
+
+
+def proxy_variable() -> str | None:
+    """Return the name of a conventional proxy variable that is set. redrive follows these only through ``env:NAME``."""
+    names = ("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy")
+    return next((name for name in names if os.environ.get(name)), None)
 
 
 def is_proxy_reference(text: str | None) -> bool:

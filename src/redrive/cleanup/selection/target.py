@@ -311,13 +311,13 @@ def _is_ledger_file(url: str, ledger: str) -> bool:
 
 
 def _postgres_engine(url: str) -> Engine:
-    from redrive.ledger.postgres.connect import PostgresUrl, driver, track
+    from redrive.ledger.postgres.connect import PostgresUrl, driver, open_connection, track
 
-    parsed, psycopg = PostgresUrl.parse(url), driver()
+    parsed = PostgresUrl.parse(url)
+    driver()  # unlike SQLAlchemy's import error, this one names the extra
     return sa.create_engine(
         "postgresql+psycopg://",
-        # Prepared statements would be lost behind a pooler.
-        creator=lambda: track(psycopg.connect(parsed.current_conninfo(), prepare_threshold=None)),
+        creator=lambda: track(open_connection(parsed, parsed.current_conninfo())),
         isolation_level="READ COMMITTED",
         max_overflow=-1,
         hide_parameters=True,

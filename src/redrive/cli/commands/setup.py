@@ -360,6 +360,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
 
         handlers = app.job_handlers if session.settings.app else None
         findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
+    findings += _check_proxy(session)
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
         results = [check_result._asdict() for check_result in findings]
@@ -426,6 +427,25 @@ def _check_ca_certificates() -> CheckResult:
         "none: HTTPS webhooks are deferred unless their destination has its own CA file",
         "install ca-certificates (on macOS run Python's Install Certificates.command), or name a file in SSL_CERT_FILE",
     )
+
+
+def _check_proxy(session: CliSession) -> list[CheckResult]:
+    """Report the default proxy, or a proxy variable that requests ignore. May reopen the application."""
+    from redrive.cli.destination_setup import load_proxy
+    from redrive.webhooks.proxy_setting import proxy_variable
+
+    if variable := proxy_variable():
+        load_proxy(session)
+    try:
+        proxy = session.app().signing.proxy.choose()
+    except RedriveError as exc:
+        return [warning("proxy", exc.message, exc.hint or "set the proxy's URL wherever workers run")]
+    if proxy is not None:
+        return [ok("proxy", f"{proxy}; services and alert receivers at private addresses are reached directly")]
+    if variable is None:
+        return []
+    advice = f'to send them through that proxy, set proxy = "env:{variable}" in redrive.toml'
+    return [warning("proxy", f"none: webhooks and alerts ignore {variable}", advice)]
 
 
 def config(session: CliSession) -> int | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Collection
 from contextlib import suppress
+from importlib.util import find_spec
 from typing import Any
 
 from django.apps import AppConfig
@@ -38,6 +39,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         app.locate()
         test_database.default_to_file()
         checks.register(_check_database)
+        checks.register(_check_driver)
         checks.register(_check_ledger_version, checks.Tags.database)
         checks.register(_check_environment)
         checks.register(_check_retention, deploy=True)
@@ -75,6 +77,21 @@ def _check_database(**_: object) -> list[Any]:
     message = "SQLite transactions can fail with 'database is locked' while a worker writes to the ledger."
     hint = f"Add 'OPTIONS': {{'transaction_mode': 'IMMEDIATE'}} to DATABASES[{app.config.database!r}]."
     return [checks.Warning(message, hint=hint, id="redrive.W001")]
+
+
+def _check_driver(**_: object) -> list[Any]:
+    """Warn if psycopg 3, which the ledger needs and Django prefers, has displaced psycopg2."""
+    has_postgres = any("postg" in database.get("ENGINE", "") for database in settings.DATABASES.values())
+    if not has_postgres and app.connection.vendor != "postgresql":
+        return []
+    if not all(sys.modules.get(name) or find_spec(name) for name in ("psycopg", "psycopg2")):
+        return []
+    message = "Django uses psycopg 3 instead of psycopg2, because both are installed. redrive[postgres] installs it."
+    hint = (
+        "Check raw SQL for psycopg2 features, such as 'IN %s' with a tuple and copy_expert(). "
+        "Then uninstall psycopg2, or add 'redrive.W005' to SILENCED_SYSTEM_CHECKS."
+    )
+    return [checks.Warning(message, hint=hint, id="redrive.W005")]
 
 
 def _check_console_urls(**_: object) -> list[Any]:

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from weakref import WeakSet
@@ -31,7 +32,7 @@ from redrive.errors import (
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.postgres.statements import get_statement
-from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters
+from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters, with_system_authorities
 from redrive.process import fork
 from redrive.process.unix import require_unix
 
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
 
 APPLICATION_NAME: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
+WAKE_TIMEOUT_S: Final = 30
+"""Seconds for which a process retries its first connection after timeouts. A paused Aurora database needs about 15."""
 DEAD_PEER_MS: Final = 10_000
 """Milliseconds without a TCP acknowledgement after which the connection is considered dead."""
 PREPARE_ON_REQUEST: Final = 1 << 62
@@ -92,6 +95,8 @@ _open_connections: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """All connections that redrive has open in this process."""
 url_sources: dict[str, Callable[[], str]] = {}
 """By :attr:`PostgresUrl.conninfo`, functions that return the same database's URL with its current credentials."""
+_wake_deadlines: dict[tuple[int, str], float] = {}
+"""By process ID and :attr:`PostgresUrl.conninfo`, the monotonic time until which timeouts are retried."""
 _log = logging.getLogger("redrive.ledger")
 _NUMBERED_KEY: Final = re.compile(
     r"\b((delivery|delivery_state|event|dead_letter|gate_event|operator_token|pause|redrive|repeat|transition|worker"
@@ -123,6 +128,8 @@ class PostgresUrl:
     """False if the URL sets ``pooled`` explicitly."""
     listen: Mapping[str, str] | None = field(default=None, hash=False)
     """The libpq parameters with which the LISTEN connection bypasses a pooler."""
+    waits_for_wake: bool = True
+    """False if the URL sets ``connect_timeout`` explicitly."""
 
     @classmethod
     def parse(cls, text: str) -> PostgresUrl:
@@ -204,6 +211,7 @@ class PostgresUrl:
             pooled,
             detect_pooler="pooled" not in redrive_params,
             listen=listen,
+            waits_for_wake="connect_timeout" not in explicit_names,
         )
 
     def check(self) -> None:
@@ -231,11 +239,11 @@ class PostgresUrl:
     def current_conninfo(self) -> str:
         """Return the connection string for a new connection, from this URL's entry in :data:`url_sources` if any."""
         if (source := url_sources.get(self.conninfo)) is None:
-            return self.conninfo
+            return with_system_authorities(self.conninfo)
         database = driver().conninfo.conninfo_to_dict(self.conninfo)["dbname"]
         try:
             # Keep the database: after a test run, Django's settings name the real database again.
-            return f"{PostgresUrl.parse(source()).conninfo}&dbname={quote(database, safe='')}"
+            conninfo = f"{PostgresUrl.parse(source()).conninfo}&dbname={quote(database, safe='')}"
         except Exception as exc:
             if isinstance(exc, ConfigError) and exc.param == "engine":
                 raise
@@ -244,6 +252,7 @@ class PostgresUrl:
                 hint="to see the error, which may contain a secret, call Django's connection.get_connection_params() "
                 "or the bound engine's connect()",
             ) from None
+        return with_system_authorities(conninfo)
 
     def __str__(self) -> str:
         return self.where
@@ -312,6 +321,25 @@ def connect_listener(url: PostgresUrl) -> psycopg.Connection[Any]:
     return connect(url) if url.listen is None else _connect(url, bare=True, address=url.listen)
 
 
+def open_connection(url: PostgresUrl, conninfo: str, **arguments: Any) -> psycopg.Connection[Any]:
+    """Call the driver's ``connect()``. Until this process has reached the database, wait for it to wake.
+
+    Waiting repeats short attempts, so an unresponsive host does not delay the URL's other hosts any longer.
+    Prepared statements are off, because a pooler would lose them.
+    """
+    psycopg_module, key = driver(), (os.getpid(), url.conninfo)
+    _wake_deadlines.setdefault(key, monotonic() + WAKE_TIMEOUT_S)
+    while True:
+        try:
+            conn: psycopg.Connection[Any] = psycopg_module.connect(conninfo, prepare_threshold=None, **arguments)
+        except psycopg_module.errors.ConnectionTimeout:
+            if not url.waits_for_wake or monotonic() >= _wake_deadlines[key]:
+                raise
+        else:
+            _wake_deadlines[key] = float("-inf")
+            return conn
+
+
 class _OptionsNotApplied(Exception):
     """A pooler rejected or ignored redrive's startup options."""
 
@@ -326,12 +354,8 @@ def _connect(url: PostgresUrl, *, bare: bool, address: Mapping[str, str] | None 
         extra_args["options"] = f"{url_options} {_OPTIONS}".strip()
     with translate_errors(url.where):
         try:
-            conn: psycopg.Connection[Any] = psycopg_module.connect(
-                conninfo,
-                autocommit=True,
-                prepare_threshold=None,
-                cursor_factory=psycopg_module.RawCursor,
-                **extra_args,
+            conn = open_connection(
+                url, conninfo, autocommit=True, cursor_factory=psycopg_module.RawCursor, **extra_args
             )
         except psycopg_module.OperationalError as exc:
             if sets_options and any(refusal in str(exc) for refusal in _REFUSALS):
@@ -477,6 +501,10 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
 )
 _OUTAGE_STATES: Final = ("08", "28", "53300", "57P")
 """The SQLSTATEs whose own message describes an outage."""
+_CONNECT_HINTS: Final = {
+    "connection timeout expired": "check host, port and firewall; to wait longer, add connect_timeout=60 to the URL",
+    "certificate verify failed": "set sslrootcert in the URL to the file with your provider's CA certificate",
+}
 _CONNECT_ERRORS: Final = (
     (re.compile(r'FATAL: .*(database "[^"]*" does not exist|no such database)'), "3D000"),
     (re.compile(r"FATAL: .*(too many c|connection slots are reserved|no more connections allowed)"), "53300"),
@@ -516,6 +544,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         inferred_state = _connect_error_state(_message(exc)) if is_connecting else None
         if inferred_state is None:
             advice = "check host, port, user and database" if is_connecting else "it is safe to retry"
+            advice = next((hint for text, hint in _CONNECT_HINTS.items() if text in _message(exc)), advice)
             return LedgerUnavailable(f"ledger {where} cannot be reached: {_message(exc)}", hint=advice)
         state = inferred_state
     return _error_for_state(state, exc, where)

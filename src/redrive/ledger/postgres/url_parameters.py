@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
+import ssl
 from collections.abc import Iterator
 from typing import Final
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, quote
 
 from redrive.errors import ConfigError
 
@@ -69,3 +71,18 @@ def read_parameters(query: str) -> Iterator[tuple[str, str]]:
             yield "port", socket_file[2]
         elif name not in _IGNORED:
             yield name, value
+
+
+def with_system_authorities(conninfo: str) -> str:
+    """Replace ``sslrootcert=system`` with the host's CA file, which the OpenSSL in psycopg's wheel cannot find."""
+    parameters = dict(parse_qsl(conninfo.partition("?")[2], keep_blank_values=True))
+    has_service = "service" in parameters or "PGSERVICE" in os.environ  # its file overrides the variables
+    if parameters.get("sslrootcert", None if has_service else os.environ.get("PGSSLROOTCERT")) != "system":
+        return conninfo
+    # With system, libpq defaults to verify-full, and must still refuse a weaker mode.
+    if parameters.get("sslmode", os.environ.get("PGSSLMODE", "verify-full")) != "verify-full":
+        return conninfo
+    ca_file = ssl.get_default_verify_paths().cafile
+    if ca_file is None or os.environ.get("SSL_CERT_DIR"):  # only system reads a directory
+        return conninfo
+    return f"{conninfo}&sslmode=verify-full&sslrootcert={quote(ca_file, safe='')}"

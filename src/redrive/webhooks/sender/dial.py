@@ -27,7 +27,7 @@ from redrive.webhooks.sender.handshake import Handshaker
 from redrive.webhooks.sender.pool import EndpointPool, Pools
 from redrive.webhooks.sender.protocol import SenderConnection
 from redrive.webhooks.sender.proxy import open_tunnel
-from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Timeouts
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Proxy, Timeouts
 from redrive.webhooks.sender.resolver import Resolver, ResolverBusy, literal_address, public_name
 from redrive.webhooks.sender.tcp_keepalive import enable_probes
 from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_code
@@ -120,8 +120,8 @@ class Dialler:
             if not (by_name and is_unresolved and _has_public_name(endpoint)):
                 raise
             return [endpoint.host]
-        is_direct = any(_is_direct(endpoint, address) for address in addresses)
-        return [endpoint.host] if by_name and not is_direct else addresses
+        has_direct = any(is_direct(endpoint.proxy, address) for address in addresses)
+        return [endpoint.host] if by_name and not has_direct else addresses
 
     async def _allowed_addresses(self, endpoint: HttpEndpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
         """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
@@ -206,7 +206,7 @@ class Dialler:
             # Split the remaining time, so that an unresponsive address cannot use all of it.
             address_deadline = deadline if remaining == 1 else now + (deadline - now) / remaining
             try:
-                if _is_direct(endpoint, address):
+                if is_direct(endpoint.proxy, address):
                     return await self._connect(str(address), endpoint.port, address_deadline)
                 return await self._tunnel(endpoint, address, address_deadline, timeouts, total_at)
             except DialFailed as exc:
@@ -306,10 +306,11 @@ class Dialler:
         return connection
 
 
-def _is_direct(endpoint: HttpEndpoint, address: IPAddress | str) -> bool:
-    if endpoint.proxy is None:
+def is_direct(proxy: Proxy | None, address: IPAddress | str) -> bool:
+    """Return whether a connection to this address bypasses the proxy."""
+    if proxy is None:
         return True
-    return endpoint.proxy.public_only and not isinstance(address, str) and _PUBLIC_ONLY.judge(address) is not None
+    return proxy.public_only and not isinstance(address, str) and _PUBLIC_ONLY.judge(address) is not None
 
 
 def _has_public_name(endpoint: HttpEndpoint) -> bool:
