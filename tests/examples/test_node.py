@@ -212,7 +212,7 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
     guide: Guide, count: int, seconds: float
 ) -> None:
     slow_job = f"""'jobs.slow': once(pool, async (job, db) => {{
-      if (pool.waitingCount) throw new Error('a request is waiting for a connection')
+      if (pool.totalCount > 5) throw new Error('jobs hold more than half of the pool')
       await db.query('SELECT pg_sleep({seconds})')
     }}),"""
     server = Path("server.mjs")

@@ -80,7 +80,8 @@ async function pgTransaction<Db>(pool: PgPool<Db>, run: (db: Db) => Promise<void
   try {
     await client.query('BEGIN')
     await run(client)
-    await client.query('COMMIT')
+    const { command } = (await client.query('COMMIT')) as { command?: string }
+    if (command === 'ROLLBACK') throw new Error('a query failed after the job had returned. Await every query')
   } catch (error) {
     await client.query('ROLLBACK').catch(markBroken)
     throw error

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Webhook } from 'standardwebhooks'
-import type { HealthEvents, Job, JobFunctions, JobRequest } from './job.js'
+import { type HealthEvents, type Job, type JobFunctions, type JobRequest, senderChecks } from './job.js'
 import { DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
@@ -39,12 +39,13 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
   const jobs = { 'redrive.test': () => undefined, ...options.jobs }
   const functions = new Map(Object.entries(jobs as JobFunctions<Record<string, unknown>>))
 
-  async function handle(chunks: Chunks | undefined, headers: Record<string, string>): Promise<Reply> {
+  async function handle(chunks: Chunks | undefined, headers: Record<string, string>, hasSenderLeft: () => boolean): Promise<Reply> {
     if (!chunks) return BODY_ALREADY_READ
     const body = await readBody(chunks, maxBodyBytes)
     if (!body) return BODY_TOO_LARGE
     const job = verify(verifiers, body, headers)
     if (!job) return { status: 401 }
+    senderChecks.set(job, hasSenderLeft)
     try {
       const run = functions.get(job.type)
       // This error is retried, because a newer instance may know the type during a rolling deploy.
@@ -63,7 +64,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
 
   return {
     express(request, response) {
-      handle(rawBody(request), request.headers as Record<string, string>)
+      handle(rawBody(request), request.headers as Record<string, string>, () => response.destroyed)
         .then(({ status, body }) => {
           request.resume() // Discard the rest of an oversized body, so that the sender gets to read the response.
           response.writeHead(status, body && { 'content-type': 'application/json' }).end(JSON.stringify(body))
@@ -72,7 +73,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     },
     async fetch(request) {
       const chunks = request.bodyUsed ? undefined : (request.body ?? [])
-      const { status, body } = await handle(chunks, Object.fromEntries(request.headers))
+      const { status, body } = await handle(chunks, Object.fromEntries(request.headers), () => request.signal.aborted)
       return body ? Response.json(body, { status }) : new Response(null, { status })
     },
   }

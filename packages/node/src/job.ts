@@ -15,6 +15,9 @@ export interface Job<Data = unknown> {
   data: Data
 }
 
+/** For each received job, a function that returns whether its request's connection has closed. */
+export const senderChecks = new WeakMap<Job, () => boolean>()
+
 /** A function for each type in `Jobs`, which maps job types to payloads. */
 export type JobFunctions<Jobs> = { [Type in keyof Jobs]: (job: Job<Jobs[Type]>) => unknown }
 

@@ -1,6 +1,7 @@
 import { type Connection, type Pool, queryRow, quoteIdentifier, transaction } from './database.js'
-import type { Job } from './job.js'
+import { type Job, senderChecks } from './job.js'
 import { AlreadyRunningError, PermanentError } from './outcome.js'
+import { withinShare } from './pool-share.js'
 
 const DUPLICATE_DELAY_MS = 30_000
 
@@ -16,6 +17,8 @@ export interface OnceOptions {
 /**
  * Run a job in a transaction that also stores its ID, so that its changes through `db` commit once.
  *
+ * `run` may return a query or an array of queries. Jobs hold at most half of the pool's connections.
+ *
  * Create the table in a migration:
  * `CREATE TABLE redrive_handled (id text PRIMARY KEY, handled_at timestamptz NOT NULL DEFAULT now())`
  */
@@ -30,25 +33,37 @@ export function once<Data, Db extends Connection>(
     WHERE current_setting('redrive.job_id', true) = $1::text RETURNING id`
   const running = new Set<string>() // Refuses a duplicate even if the pool has no free connection.
 
+  async function runAndRecord(job: Job<Data>, db: Db): Promise<void> {
+    const { id } = job
+    if (!(await queryRow(db, LOCK, [id]))) throw new AlreadyRunningError(DUPLICATE_DELAY_MS)
+    if (await queryRow(db, find, [id])) return
+    const result = await run(job, db)
+    if (Array.isArray(result)) await awaitAll(result)
+    // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
+    if (!(await queryRow(db, record, [id]))) {
+      throw new PermanentError(
+        `${job.type} ended the transaction that once() began, so its changes may have committed. ` +
+          'Replace its COMMIT or ROLLBACK with a savepoint',
+      )
+    }
+  }
+
   return async (job) => {
     const { id } = job
     if (running.has(id)) throw new AlreadyRunningError(DUPLICATE_DELAY_MS)
     running.add(id)
     try {
-      await transaction(pool, async (db) => {
-        if (!(await queryRow(db, LOCK, [id]))) throw new AlreadyRunningError(DUPLICATE_DELAY_MS)
-        if (await queryRow(db, find, [id])) return
-        await run(job, db)
-        // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
-        if (!(await queryRow(db, record, [id]))) {
-          throw new PermanentError(
-            `${job.type} ended the transaction that once() began, so its changes may have committed. ` +
-              'Replace its COMMIT or ROLLBACK with a savepoint',
-          )
-        }
-      })
+      const hasSenderLeft = senderChecks.get(job) ?? (() => false)
+      await withinShare(pool, hasSenderLeft, () => transaction(pool, (db) => runAndRecord(job, db)))
     } finally {
       running.delete(id)
     }
+  }
+}
+
+/** Await queries, which starts those of postgres.js. Even if one fails, none may outlive the transaction. */
+async function awaitAll(queries: unknown[]): Promise<void> {
+  for (const result of await Promise.allSettled(queries.flat(Infinity))) {
+    if (result.status === 'rejected') throw result.reason
   }
 }

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once as nextEvent } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { after, describe, test } from 'node:test'
 import { type Connection, createHandler, DelayedError, type Job, once, PermanentError, Publisher } from '@redrive/node'
 import pg from 'pg'
@@ -13,11 +15,11 @@ const admin = new pg.Pool({ connectionString: DATABASE_URL, allowExitOnIdle: tru
 await admin.query('CREATE TABLE redrive_handled (id text PRIMARY KEY); CREATE TABLE effects (id text)')
 const jobs = new Publisher({ schema: 'queue', destination: 'jobs' })
 const pools = {
-  pg: new pg.Pool({ connectionString: DATABASE_URL, max: 2 }),
-  'pg with a pooler': new pg.Pool({ connectionString: POOLER_URL, max: 2 }),
-  'postgres.js': postgres(DATABASE_URL, { max: 2, transform: postgres.camel }),
-  'postgres.js with a pooler': postgres(POOLER_URL, { max: 2, prepare: false, transform: postgres.pascal }),
-  'postgres.js 3': postgres3(DATABASE_URL, { max: 2, transform: postgres3.camel }),
+  pg: new pg.Pool({ connectionString: DATABASE_URL, max: 4 }),
+  'pg with a pooler': new pg.Pool({ connectionString: POOLER_URL, max: 4 }),
+  'postgres.js': postgres(DATABASE_URL, { max: 4, transform: postgres.camel }),
+  'postgres.js with a pooler': postgres(POOLER_URL, { max: 4, prepare: false, transform: postgres.pascal }),
+  'postgres.js 3': postgres3(DATABASE_URL, { max: 4, transform: postgres3.camel }),
 }
 
 const newJob = (): Job => ({ id: randomUUID(), type: 'job', version: null, tenant: 'acme', data: null })
@@ -26,6 +28,27 @@ const execute = async (db: Connection, text: string, ...values: string[]) =>
   'unsafe' in db ? db.unsafe(text, values) : (await db.query(text, values)).rows
 const write = (job: Job, db: Connection) => execute(db, 'INSERT INTO effects VALUES ($1)', job.id)
 const effects = async (job: Job) => (await execute(admin, 'SELECT FROM effects WHERE id = $1', job.id)).length
+const secret = `whsec_${'a'.repeat(32)}`
+
+function signed(url: string, id: string, data: unknown, signal: AbortSignal | null = null) {
+  const [body, now] = [JSON.stringify({ type: 'job', data }), new Date()]
+  const headers = {
+    'webhook-id': id,
+    'webhook-timestamp': String(Math.floor(now.getTime() / 1000)),
+    'webhook-signature': new Webhook(secret).sign(id, now, body),
+  }
+  return new Request(url, { method: 'POST', headers, body, signal })
+}
+
+/** Repeat a delayed job as redrive does, because a slow machine can exceed the wait for a turn. */
+const untilNotDelayed = (attempt: () => Promise<void>): Promise<void> =>
+  attempt().catch((error) => (error instanceof DelayedError ? untilNotDelayed(attempt) : Promise.reject(error)))
+
+function deferred() {
+  let resolve = () => {}
+  const promise = new Promise<void>((settle) => (resolve = settle))
+  return { promise, resolve }
+}
 
 for (const [name, pool] of Object.entries(pools)) {
   const deduplicated = (run: (job: Job, db: Connection) => unknown) => once<unknown, Connection>(pool, run)
@@ -62,16 +85,9 @@ for (const [name, pool] of Object.entries(pools)) {
     })
 
     test('SQL errors are named by class and SQLSTATE', async () => {
-      const [secret, now] = [`whsec_${'a'.repeat(32)}`, new Date()]
       const { fetch } = createHandler({ secret, jobs: { job: ({ data }) => execute(pool, String(data)) }, onError() {} })
       for (const [data, code] of [['SELECT missing', '42703'], ['TABLE missing', '42P01']]) {
-        const body = JSON.stringify({ type: 'job', data })
-        const headers = {
-          'webhook-id': 'id',
-          'webhook-timestamp': String(Math.floor(now.getTime() / 1000)),
-          'webhook-signature': new Webhook(secret).sign('id', now, body),
-        }
-        const response = await fetch(new Request('http://127.0.0.1/', { method: 'POST', headers, body }))
+        const response = await fetch(signed('http://127.0.0.1/', 'id', data))
         assert.equal(JSON.parse(await response.text()).error.name, `${'begin' in pool ? 'Postgres' : 'Database'}Error.${code}`)
       }
     })
@@ -93,10 +109,57 @@ for (const [name, pool] of Object.entries(pools)) {
       const run = deduplicated(async (_, db) => {
         await write(job, db)
         await assert.rejects(otherInstance(job), DelayedError)
-        await deduplicated(() => assert.rejects(run(job), DelayedError))(newJob()) // with the pool exhausted
+        await deduplicated(() => assert.rejects(run(job), DelayedError))(newJob()) // with the jobs' half in use
       })
       for (const attempt of [run, run, otherInstance]) await attempt(job)
       assert.equal(await effects(job), 1)
+    })
+
+    test('returned queries run in the transaction', async () => {
+      const insert = (job: Job, db: Connection, text = 'INSERT INTO effects VALUES ($1)') =>
+        'unsafe' in db ? db.unsafe(text, [job.id]) : db.query(text, [job.id])
+      const forms: ((job: Job, db: Connection) => unknown)[] = [
+        (job, db) => insert(job, db, 'INSERT INTO effects VALUES ($1), ($1)'),
+        (job, db) => [insert(job, db), insert(job, db)],
+        async (job, db) => [insert(job, db), insert(job, db)],
+        (job, db) => [1, 2].map(() => [insert(job, db)]),
+        (job, db) => Promise.all([insert(job, db), insert(job, db)]),
+      ]
+      for (const form of forms) {
+        const job = newJob()
+        await deduplicated(form)(job)
+        assert.equal(await effects(job), 2)
+      }
+      const job = newJob()
+      const attempt = deduplicated((_, db) => [insert(job, db), insert(job, db, 'SELECT $1::text::int')])(job)
+      await assert.rejects(attempt, { code: '22P02' })
+      assert.equal(await effects(job), 0)
+    })
+
+    test('a failure in an array rolls back the later writes of its other entries', async () => {
+      const job = newJob()
+      let writes: Promise<unknown> | undefined
+      const attempt = deduplicated((_, db) => [Promise.reject(new Error('undo')), (writes = write(job, db).then(() => write(job, db)))])
+      await assert.rejects(attempt(job), /undo/)
+      await writes
+      assert.equal(await effects(job), 0)
+    })
+
+    test('a burst of jobs that need a second connection holds half of the pool', async () => {
+      let [running, peak] = [0, 0]
+      const half = deferred()
+      async function readThroughPool(job: Job, db: Connection) {
+        peak = Math.max(peak, ++running)
+        if (running === 2) half.resolve()
+        await half.promise
+        await execute(pool, 'SELECT 1')
+        await write(job, db)
+        running -= 1
+      }
+      const burst = Array.from({ length: 30 }, newJob)
+      await Promise.all(burst.map((job) => untilNotDelayed(() => deduplicated(readThroughPool)(job))))
+      assert.equal(peak, 2)
+      for (const job of burst) assert.equal(await effects(job), 1)
     })
 
     const faults: Record<string, (db: Connection) => Promise<unknown>> = {
@@ -142,6 +205,75 @@ for (const isDuringQuery of [true, false]) {
     assert.equal(await effects(job), 1)
   })
 }
+
+describe('a job that waits for its turn', { timeout: 120_000 }, () => {
+  const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 3, allowExitOnIdle: true })
+
+  /** Hold the jobs' only connection, and return a function that releases it. */
+  async function occupy() {
+    const [started, released] = [deferred(), deferred()]
+    const attempt = once(pool, () => (started.resolve(), released.promise))(newJob())
+    await started.promise
+    return () => (released.resolve(), attempt)
+  }
+
+  test('is delayed after five seconds, and its retry runs', async (t) => {
+    const [job, run, release] = [newJob(), once(pool, write), await occupy()]
+    t.mock.timers.enable({ apis: ['setTimeout'] })
+    const attempt = run(job)
+    t.mock.timers.tick(5000)
+    t.mock.timers.reset()
+    await assert.rejects(attempt, DelayedError)
+    await release()
+    assert.equal(await effects(job), 0)
+    await run(job)
+    assert.equal(await effects(job), 1)
+  })
+
+  for (const route of ['express', 'fetch']) {
+    test(`does not start after its sender has left: ${route}`, async (t) => {
+      const [job, run, release] = [newJob(), once(pool, write), await occupy()]
+      const [arrived, closed, sender] = [deferred(), deferred(), new AbortController()]
+      let attempt = Promise.resolve()
+      const handler = createHandler({ secret, jobs: { job: (received) => (arrived.resolve(), (attempt = run(received))) } })
+      const server = createServer((request, response) => handler.express(request, response.on('close', closed.resolve)))
+      t.after(() => server.close().closeAllConnections())
+      await nextEvent(server.listen(0, '127.0.0.1'), 'listening')
+      const request = signed(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`, job.id, null, sender.signal)
+      const response = (route === 'fetch' ? handler.fetch : fetch)(request).catch(() => {})
+      await arrived.promise
+      sender.abort()
+      if (route === 'express') await closed.promise
+      await Promise.all([assert.rejects(attempt, DelayedError), release(), response])
+      assert.equal(await effects(job), 0)
+      await run(job)
+      assert.equal(await effects(job), 1)
+    })
+  }
+})
+
+test('savepoints and nested transactions of postgres.js commit with the job, and rollback() fails it', async (t) => {
+  const [pool, job] = [postgres(DATABASE_URL), newJob()]
+  t.after(() => pool.end({ timeout: 0 }))
+  await assert.rejects(once(pool, (_, sql) => write(job, sql).then(() => sql.rollback()))(job))
+  await once(pool, async (_, sql) => {
+    await sql.savepoint((inner) => [inner`INSERT INTO effects VALUES (${job.id})`])
+    await sql.begin((inner) => [inner`INSERT INTO effects VALUES (${job.id})`])
+  })(job)
+  assert.equal(await effects(job), 2)
+})
+
+test('a pool of one runs its jobs in turn, with a warning', async (t) => {
+  const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 1, allowExitOnIdle: true })
+  const [burst, warn] = [[newJob(), newJob()], t.mock.method(process, 'emitWarning', () => {})]
+  await Promise.all(burst.map((job) => untilNotDelayed(() => once(pool, write)(job))))
+  assert.deepEqual([await Promise.all(burst.map(effects)), warn.mock.callCount()], [[1, 1], 1])
+})
+
+test("an error in a pg callback's query fails the job, although COMMIT only rolls back", async () => {
+  const attempt = once(admin, (_, db) => db.query('SELECT 1', () => db.query('SELECT 1 / 0', () => {})))
+  await assert.rejects(attempt(newJob()), /Await/)
+})
 
 test('a full queue throws', async () => {
   await jobs.publish(admin, 'job', {}, { tenant: 'full', key: 1 })
