@@ -19,7 +19,7 @@ from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
 from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import add_internal, concurrently
-from tests.support.engine_support import SECRET
+from tests.support.engine_support import SECRET, Receiver
 from tests.support.waiting import until
 
 from redrive import AddressPolicy, Conflict, DestinationSettings, InvalidInput, Redrive
@@ -159,6 +159,76 @@ def test_rollback_is_an_incident_once_no_worker_has_the_later_declaration(saas, 
     assert blockers(JOBS, 360) == [("services_differ", "incident")]
     assert saas.app.insight.health(tenant="acme").healthy
     assert blockers(later, 1) == []
+
+
+PAGE = 200, {"content-type": "text/html"}, b"<!DOCTYPE html><html><body>Organisation jobs</body></html>"
+OK = 200, {"content-type": "text/html"}, b"ok"
+
+
+@pytest.mark.parametrize("max_attempts", [1, 24])
+def test_web_page_is_not_a_finished_job_and_every_view_points_to_the_url(saas, cli, monkeypatch, max_attempts):
+    with Receiver(lambda *request: PAGE) as service:
+        monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
+        cli(JOBS + f"max_attempts = {max_attempts}")
+        jobs = [saas.publish("jobs.a").deliveries[0] for _ in range(5)]
+        saas.work(after=1)
+        probe = cli("", "destination test jobs", run)
+    assert {saas.app.operations.show(job).disposition for job in jobs} == {"dead" if max_attempts == 1 else "waiting"}
+    assert (probe.code, "web page" in probe.out, "URL" in probe.out + probe.err) == (1, True, True)
+    (group,) = saas.app.failures.list().groups
+    assert (group.category, group.status, "allow_html" in group.message) == ("bad_response", 200, True)
+    for command in (f"show {jobs[0]}", "failures", "status"):
+        output = " ".join(cli("", command, run).out.split())
+        assert ("web page" in output, "URL" in output) == (True, True), output
+
+
+@on_sqlite
+def test_success_options_apply_until_they_are_removed(saas, cli, monkeypatch):
+    def successes(options):
+        nonlocal response
+        cli(JOBS + options, "init --force-services")
+        assert {item["state"] for item in findings(cli, JOBS + options)} == {"ok"}
+        results = []
+        for response in (PAGE, OK, 204):  # noqa: B007 - the receiver reads it
+            results.append(saas.app.destinations.test("jobs").delivered)
+        return results
+
+    response = None
+    with Receiver(lambda *request: response) as service:
+        monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
+        assert successes("allow_html = true") == [True, True, True]
+        assert successes("success_status = 204") == [False, False, True]
+        assert successes("success_status = 200") == [False, True, False]
+        assert successes("success_status = 200\nallow_html = true") == [True, True, False]
+        assert successes("") == [False, True, True]
+
+
+@on_sqlite
+def test_adoption_keeps_the_success_statuses_that_the_table_omits(saas, cli):
+    add_internal(saas, acknowledge="200-202,409", overrides=(("404", "permanent"),))
+    for text in (JOBS + "allow_html = true", JOBS):
+        cli(text)
+    settings = saas.app.destinations.get("jobs").settings
+    assert (settings.acknowledge, settings.overrides) == ("200-202,409", (("404", "permanent"),))
+
+
+def test_service_without_success_options_has_the_stored_form_of_0_9_0():
+    stored = parse(JOBS + "allow_html = false")["jobs"].rules.as_dict()
+    assert set(stored) == {"job_types", "timeout_s", "concurrency", "types", "is_declared", "long_type_count"}
+
+
+@on_postgres
+def test_worker_of_0_9_0_honours_the_success_status(saas, cli, tmp_path, monkeypatch):
+    with Receiver(lambda *request: OK) as service, psycopg.connect(saas.url, autocommit=True) as conn:
+        monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
+        cli(JOBS + "success_status = 204\nallow_html = true")
+        saas.publish("jobs.a")
+        with Release("0.9.0", saas.url, tmp_path).start("worker") as old:
+            try:
+                until(lambda: conn.execute("SELECT 1 FROM redrive.attempt").fetchall())
+            finally:
+                old.terminate()
+        assert set(conn.execute("SELECT category, status FROM redrive.attempt")) == {("bad_response", 200)}
 
 
 @on_sqlite
@@ -409,6 +479,8 @@ def test_running_older_worker_leaves_the_jobs_to_a_newer_one(saas, cli, tmp_path
         (JOBS + "types.jobs.a.timeout = 1", "quotes"),
         (JOBS + 'types."job.a".timeout = 1', "job_types"),
         (JOBS + "timeout = [1]", "services.jobs.timeout"),
+        (JOBS + "success_status = 404", "services.jobs.success_status"),
+        (JOBS + 'allow_html = "yes"', "services.jobs.allow_html"),
         (JOBS + "concurrency = 0", "services.jobs.concurrency"),
         (JOBS + 'max_attempts = "3"', "max_attempts"),
         (JOBS.replace("env:JOBS_SECRET", SECRET), "env:NAME"),

@@ -13,6 +13,7 @@ from redrive.domain.actor import Role
 from redrive.domain.handlers import is_http_job
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
+from redrive.domain.services import is_wrong_success
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState, trend_label
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.situation import DestinationSummary
@@ -67,7 +68,8 @@ class FailureTable(NamedTuple):
 
 def receiver_hint(category: str | None, status: int | None) -> str:
     """Return the words that complete "Check the receiver", such as "’s URL" after a 404, or an empty string."""
-    return "’s URL" if status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(category or "", "")
+    is_wrong_url = status == HTTPStatus.NOT_FOUND or is_wrong_success(category, status)
+    return "’s URL" if is_wrong_url else _CHECK_HINTS.get(category or "", "")
 
 
 def subject_name(visit: UserContext, group: FailureGroup) -> str:

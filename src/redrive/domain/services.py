@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from redrive.domain.event_filter import filter_matches
+from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 
 SERVICE_KEY: Final = "service"
@@ -19,6 +20,15 @@ DEFAULT_TIMEOUT_S: Final = 30.0
 """A job type with a longer timeout is a long type, which gets only a share of its service's concurrency by default."""
 STILL_RUNNING: Final = 409
 """The status of a delay that means that an earlier attempt is still running. No other delay is stored with a status."""
+WRONG_SUCCESS_ADVICE: Final = (
+    "Check the service's URL: a web page (HTML), or a status other than success_status, is not a finished job. "
+    "If the job did run, correct success_status or set allow_html = true in redrive.toml"
+)
+
+
+def is_wrong_success(category: str | None, status: int | None) -> bool:
+    """Return whether an attempt got a 2xx response that does not count, because of its status or as a web page."""
+    return category == Category.BAD_RESPONSE and status is not None and 200 <= status < 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +54,10 @@ class ServiceRules:
     """False once the declaration has been removed. The rules still apply, but operators may change the destination."""
     long_type_count: int = field(default=0, compare=False)
     """Number of known types with a long timeout in ``types`` when the concurrency limits were last set."""
+    success_status: int | None = None
+    """The only success status, if one is declared. Workers read it from ``acknowledge``, as earlier releases do."""
+    allow_html: bool = False
+    """Whether a web page can be a success. Workers read it from ``overrides``, which earlier releases preserve."""
 
     def rule_for(self, event_type: str | None) -> JobTypeRule | None:
         """Return the most specific rule that matches a job type."""
@@ -67,7 +81,11 @@ class ServiceRules:
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form."""
         types = [{**asdict(rule), "policy_version": rule.policy.version} for rule in self.types]
-        return {**asdict(self), "types": types}
+        stored = {**asdict(self), "types": types}
+        for key in ("success_status", "allow_html"):
+            if not stored[key]:
+                del stored[key]  # keeps the digest of a table that an earlier release applied
+        return stored
 
 
 def with_service(settings_json: str, service: ServiceRules | None) -> str:
@@ -97,6 +115,8 @@ def read_service(settings_json: str) -> ServiceRules | None:
         types,
         stored["is_declared"],
         stored["long_type_count"],
+        stored.get("success_status"),
+        stored.get("allow_html", False),
     )
 
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
-from redrive.domain.handlers import WITHHELD, runs_user_code
+from redrive.domain.handlers import WITHHELD, is_http_job, runs_user_code
 from redrive.domain.outcome import FAILURE_TEXT, Category
-from redrive.domain.services import STILL_RUNNING
+from redrive.domain.services import STILL_RUNNING, is_wrong_success
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
 from redrive.ledger.limits.gate_names import ScopeFormatter
@@ -137,10 +137,14 @@ def describe(known: ExplanationInput) -> Explanation:
     return by_state.get(known.view.disposition, _explain_delivered)(known)
 
 
-def describe_failure(category: str | None, status: int | None = None) -> str:
+def describe_failure(category: str | None, status: int | None = None, handler: str = "") -> str:
     """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
     if (category, status) == (Category.RETRY_REQUESTED, STILL_RUNNING):
         return "was still running an earlier attempt"
+    if is_wrong_success(category, status):
+        if is_http_job(handler):
+            return f"returned a web page or an unexpected {status} (check the service's URL)"
+        return f"returned an unexpected {status}"
     if status is not None:
         return f"returned {status}"
     return FAILURE_TEXT.get(category or "", f"failed with {category}")
@@ -181,6 +185,8 @@ def _last_attempt_text(details: ExplanationInput) -> str:
         cause = describe_failure(last_attempt.category)
         return f"{request_count(details.view)}, the last {cause}, because it outlasted the drain time (--drain)"
     source = f"from {details.target} {_format_time(last_attempt.ended_at, details.now)}"
+    if is_wrong_success(last_attempt.category, last_attempt.status):
+        source += f", which {describe_failure(last_attempt.category, last_attempt.status, details.view.handler)}"
     return (
         f"{request_count(details.view)}, last {format_attempt_result(last_attempt)} "
         f"{source}{timeline.quoted_text(last_attempt)}"
@@ -259,7 +265,7 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
         if last_attempt is not None:
             summary = (
                 f"{next_attempt} starts at {due_time}, "
-                f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status)}"
+                f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status, view.handler)}"
             )
         steps.append(
             f"it becomes a dead letter if it runs out of attempts or is not delivered by {format_utc(view.deadline_at)}"
@@ -318,7 +324,7 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
         )
     else:
         cause_text = (
-            f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status)}"
+            f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status, view.handler)}"
             if last_attempt
             else "because it reached its max age"
         )

@@ -278,7 +278,8 @@ class WebhookHandler:
         if not destination.settings.reports_outcomes:
             return destination.table.classify(observation, self._clock(), 0)
         credentials = [*destination.stored_values(), *credentials]
-        outcome = classify_job(destination.table, observation, self._clock(), credentials)
+        is_service = destination.destination.service is not None
+        outcome = classify_job(destination.table, observation, self._clock(), credentials, is_service=is_service)
         if outcome.error is None:
             return outcome
         cause = outcome.error + (f" at {outcome.location}" if outcome.location else "")

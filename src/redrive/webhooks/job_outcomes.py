@@ -24,6 +24,7 @@ from redrive.domain.units import SECOND, TEN_YEARS
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.observation import Observation, Response
 from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.web_pages import is_web_page
 from redrive.worker.error_details import MAX_MESSAGE
 from redrive.worker.outcomes import HANDLER_FAILED, outcome_of
 
@@ -34,11 +35,18 @@ _REJECTED: Final = outcome_of(Permanent())
 
 
 def classify_job(
-    table: OutcomeTable, observation: Observation, now_us: int, credentials: Iterable[bytes] = ()
+    table: OutcomeTable,
+    observation: Observation,
+    now_us: int,
+    credentials: Iterable[bytes] = (),
+    *,
+    is_service: bool = False,
 ) -> Outcome:
     """Return the outcome that a failed response reports. Retry one that reports none, because a proxy may have sent it.
 
-    The request's ``credentials`` are masked in an error's message. Never raises.
+    The request's ``credentials`` are masked in an error's message. From a declared service (``is_service``), a web page
+    is not a success unless its status has an override. Its outcome is unknown, because a job can render one too.
+    Never raises.
     """
     outcome = table.classify(observation, now_us)
     if isinstance(observation, Response) and not 200 <= observation.status < 300:
@@ -46,6 +54,10 @@ def classify_job(
             return reported
         if outcome.kind is OutcomeKind.PERMANENT and observation.status not in table.overrides:
             outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, disable_destination=False)
+    elif is_service and isinstance(observation, Response):
+        is_checked = observation.status not in table.overrides
+        if is_checked and is_web_page(observation):
+            outcome = replace(outcome, kind=OutcomeKind.UNKNOWN, category=Category.BAD_RESPONSE)
     is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
     is_busy = outcome.category is Category.TIMEOUT_SENT or blocks_destination(outcome)
     return replace(outcome, is_outage=True) if is_retried and not is_busy else outcome

@@ -165,7 +165,9 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
     now_us = time.time_ns() // 1000
     outcome = compiled.table.classify(observation, now_us)
     if compiled.settings.reports_outcomes:
-        reported = classify_job(compiled.table, observation, now_us)
+        reported = classify_job(
+            compiled.table, observation, now_us, is_service=compiled.destination.service is not None
+        )
         outcome = replace(outcome, kind=reported.kind, category=reported.category)
     return ProbeResult(observation, outcome, duration_us)
 

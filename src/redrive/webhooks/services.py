@@ -38,7 +38,7 @@ from redrive.webhooks.saving import insert_destination, new_destination_id, upda
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.secrets import SecretCache, SecretUnavailable, parse_ref
 from redrive.webhooks.service_changes import ServiceChange
-from redrive.webhooks.service_options import ServiceDeclaration
+from redrive.webhooks.service_options import ServiceDeclaration, without_success_rules
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
@@ -116,7 +116,7 @@ class DeclaredServices:
             previous = None if row is None else load(tx, row).settings
             with errors_at(f"services.{name}", param="services", kind=ConfigError):
                 if name in self._declared:
-                    settings, rules = self._settings(name, previous), self._declared[name].rules
+                    settings, rules = self._settings(name, previous, stored_rules), self._declared[name].rules
                 elif previous is not None and stored_rules is not None:
                     settings, rules = previous, replace(stored_rules, job_types=(), is_declared=False)
                 else:
@@ -126,11 +126,13 @@ class DeclaredServices:
             if (settings, rules) != (previous, stored_rules):
                 yield ServiceChange(name, row, previous, settings, rules)
 
-    def _settings(self, name: str, previous: DestinationSettings | None) -> DestinationSettings:
+    def _settings(
+        self, name: str, previous: DestinationSettings | None, stored_rules: ServiceRules | None
+    ) -> DestinationSettings:
         """Return a service's checked settings. An adopted destination keeps those that a table cannot declare."""
         url = self._urls[name]
         base = DestinationSettings(url) if previous is None else replace(previous, url=url)
-        settings = internal_settings(self._declared[name].applied_to(base))
+        settings = internal_settings(self._declared[name].applied_to(without_success_rules(base, stored_rules)))
         settings.target(self._guard.for_service(parse_url(url).port))
         refuse_malformed_secrets(settings, previous)
         return settings

@@ -21,6 +21,7 @@ from redrive.domain.delivery import (
 from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import FAILURE_TEXT, UNCHARGED, Category, Flag, Outcome
+from redrive.domain.services import is_wrong_success
 from redrive.domain.text import escape_controls
 from redrive.ledger.times import format_span
 
@@ -118,6 +119,8 @@ def _next_step_code(receipt: FailureReceipt) -> str:
 def _cause(lease: Lease | ReapedAttempt, outcome: Outcome) -> str:
     """Describe the exception or category, without the exception's message."""
     subject = outcome.location or (f"service {lease.destination}" if is_http_job(lease.handler) else "the job")
+    if is_wrong_success(outcome.category, outcome.status):
+        return f"{subject} returned a web page or an unexpected HTTP {outcome.status} (check its URL)"
     if outcome.status is not None:
         return f"{subject} returned HTTP {outcome.status}"
     if outcome.error:

@@ -26,6 +26,8 @@ from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
+from redrive.domain.outcome import OutcomeKind
+from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
@@ -315,15 +317,18 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     if not session.out.is_table:
         session.out.document({"destination": destination.name, **result.as_dict()})
         return 0 if result.delivered else 1
-    session.out.line(_describe_test_result(destination.name, result), style="green" if result.delivered else "red")
+    session.out.line(_describe_test_result(destination, result), style="green" if result.delivered else "red")
     if isinstance(result.observation, TransportFailure) and result.observation.hint:
         session.out.note(f"hint: {result.observation.hint}")
+    if destination.is_internal and is_wrong_success(result.outcome.category, result.outcome.status):
+        session.out.note(f"hint: {WRONG_SUCCESS_ADVICE}")
     if not destination.enabled:
         session.out.note(f"{destination.name} is disabled: deliveries for it are held")
     return 0 if result.delivered else 1
 
 
-def _describe_test_result(name: str, result: ProbeResult) -> str:
+def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
+    name, settings = destination.name, destination.settings
     observation, outcome, duration = result.observation, result.outcome, format_span(result.duration_us)
     meaning = f"{outcome.kind.value} ({outcome.category.value})"
     if isinstance(observation, TransportFailure):
@@ -334,6 +339,11 @@ def _describe_test_result(name: str, result: ProbeResult) -> str:
     status_text = f"status {outcome.status} in {duration}"
     if result.delivered:
         return f"delivered: {name} responded with {status_text}"
+    if is_wrong_success(outcome.category, outcome.status):
+        # The API does not return the body, but only a web page fails with a success status.
+        is_page = settings.table().classify(observation, 0).kind is OutcomeKind.DELIVERED
+        problem = "the response is a web page (HTML)" if is_page else f"only {settings.acknowledge} is a success"
+        return f"not delivered: {status_text}, but {problem}. Outcome: {meaning}"
     return f"not delivered: {status_text}, which means {meaning} for {name}"
 
 

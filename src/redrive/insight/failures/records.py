@@ -94,7 +94,7 @@ class FailureGroup(Record):
     event_types: tuple[str, ...] = ()
     """Up to ten event types of the failed webhooks, the most frequent first."""
     message: str | None = None
-    """The example's redacted exception message, if it was stored, or an explanation of an HTTP job's timeout."""
+    """The example's redacted exception message, if it was stored, or an explanation of an HTTP job's failure."""
     stuck_reason: StuckReason | None = None
     waiting: int
     """Number of deliveries that are in backoff or being retried. In a stuck group, the number that are due."""

@@ -12,6 +12,7 @@ from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.domain.pools import is_django_queue
+from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import (
     Group,
@@ -309,9 +310,11 @@ def _describe(
         newest = max(group.own.counts, key=lambda count: count.newest_seq)
         if outlived_timeout(newest):
             message = explain_timeout(newest.handler, find_destination(newest.destination) if tenant is None else None)
+        elif is_http_job(newest.handler) and is_wrong_success(newest.category, newest.status):
+            message = WRONG_SUCCESS_ADVICE
         event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
-        cause = f"raised {error}" if error else describe_failure(category, status)
+        cause = f"raised {error}" if error else describe_failure(category, status, newest.handler)
         if category == Category.OWN_FAULT and subject in unusable and unusable[subject].secrets_expired_at:
             cause = "has only expired signing secrets"
         elif is_webhook and event_types:

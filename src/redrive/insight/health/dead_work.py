@@ -128,7 +128,7 @@ def _describe_group(
         subject = f"destination {group.destination_name}{of_tenant(group.owner)}"
     elif tenant:
         subject += of_tenant(tenant)
-    cause = f"raised {group.error}" if group.error else describe_failure(group.category, group.status)
+    cause = f"raised {group.error}" if group.error else describe_failure(group.category, group.status, group.handler)
     filters = group.filters
     commands = (failure.cancel_command or failure.recover_command for failure in failures if failure.filters == filters)
     command = next(commands, None) or f"redrive recover {_options(filters)}"
