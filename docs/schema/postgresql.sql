@@ -59,6 +59,7 @@ CREATE TABLE audit (
   role text,
   source text,
   tenant text,
+  reason_code text,
   CONSTRAINT audit_pkey PRIMARY KEY (audit)
 );
 
@@ -409,6 +410,8 @@ CREATE TABLE destination (
   announced_at bigint,
   probe_at bigint,
   probe_seq bigint,
+  disabled_code text,
+  coded_why text,
   CONSTRAINT destination_enabled_check CHECK (enabled = ANY (ARRAY[0, 1])),
   CONSTRAINT destination_pkey PRIMARY KEY (destination_id),
   CONSTRAINT destination_tenant_name_key UNIQUE (tenant, name)
@@ -1334,6 +1337,7 @@ CREATE TABLE transition (
   actor text,
   reason text,
   amount bigint,
+  reason_code text,
   CONSTRAINT transition_pkey PRIMARY KEY (transition)
 );
 

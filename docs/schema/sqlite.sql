@@ -53,7 +53,7 @@ CREATE TABLE audit (
   before TEXT,
   after  TEXT,
   digest BLOB    NOT NULL
-, role TEXT, source TEXT, tenant TEXT) STRICT;
+, role TEXT, source TEXT, tenant TEXT, reason_code TEXT) STRICT;
 
 CREATE INDEX audit_by_target ON audit (target, audit);
 
@@ -446,7 +446,7 @@ CREATE TABLE destination (
   disabled_at    INTEGER,
   disabled_why   TEXT,
   created_at     INTEGER NOT NULL,
-  updated_at     INTEGER NOT NULL, credential TEXT, announced_at INTEGER, probe_at INTEGER, probe_seq INTEGER,
+  updated_at     INTEGER NOT NULL, credential TEXT, announced_at INTEGER, probe_at INTEGER, probe_seq INTEGER, disabled_code TEXT, coded_why TEXT,
   UNIQUE (tenant, name)
 ) STRICT;
 
@@ -1344,7 +1344,7 @@ CREATE TABLE transition (
   category   TEXT,
   actor      TEXT,
   reason     TEXT
-, amount INTEGER) STRICT;
+, amount INTEGER, reason_code TEXT) STRICT;
 
 CREATE INDEX transition_by_delivery ON transition (seq);
 

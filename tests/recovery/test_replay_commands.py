@@ -222,7 +222,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
         (seq,) = app.ledger.read_sync(lambda tx: search.resolve_seqs(tx, [second]))
-        late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None)
+        late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None, None)
         app.ledger.transact_sync(lambda tx, now: tx.run(sql("transition_insert"), late))
     stderr = " ".join(ok("replay", *ACCOUNTING).err.split())
     assert f"close them: redrive cancel {second} --resolved applied --reason" in stderr

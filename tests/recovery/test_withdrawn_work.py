@@ -122,6 +122,27 @@ CASES = [
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("reason", ["unsubscribed", "rdr_1 is halted: by mistake"], ids=["unsubscribed", "halted"])
+@pytest.mark.parametrize("state", ["waiting", "running"])
+@pytest.mark.full_except("waiting-unsubscribed", "sqlite-running")
+def test_backfill_skips_a_cancelled_event_whatever_the_reason(rig, state, reason):
+    work = Work(rig, "event", state)
+    rig.app.operations.cancel(work.id, reason=reason)
+    if work.lease:
+        rig.harness.end(work.lease, BUSY)
+    assert not work.runs_again("backfill")
+
+
+@pytest.mark.slow
+def test_backfill_sends_an_event_after_subscribing_again_even_if_the_reason_is_reworded(rig, monkeypatch):
+    monkeypatch.setattr("redrive.endpoints.redelivery._UNSUBSCRIBED", "reworded")
+    work = Work(rig, "event", "waiting")
+    work.customer.update(work.endpoint, event_types=["user.*"])
+    work.customer.update(work.endpoint, event_types=["order.*"])
+    assert work.runs_again("backfill")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("way", "kind", "state"), CASES)
 @pytest.mark.full_except(
     "sqlite-batch_cancel-job-dead",

@@ -8,6 +8,7 @@ import secrets
 import sqlite3
 from collections.abc import Sequence
 from typing import Any
+from urllib.parse import parse_qsl
 
 import psycopg
 from tests.support.waiting import DEADLINE_S
@@ -30,8 +31,9 @@ def execute(url: str, text: str) -> list[tuple[Any, ...]]:
             rows = conn.execute(text.format(s="")).fetchall()
             conn.commit()
             return rows
-    with psycopg.connect(url.partition("?")[0], autocommit=True) as conn:
-        cursor = conn.execute(text.format(s="redrive."))
+    database, _, query = url.partition("?")
+    with psycopg.connect(database, autocommit=True) as conn:
+        cursor = conn.execute(text.format(s=dict(parse_qsl(query)).get("schema", "redrive") + "."))
         return cursor.fetchall() if cursor.description else []
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.handlers import ALERT
 from redrive.domain.identity import derive_id, from_text, to_text
-from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 
@@ -68,7 +68,7 @@ def read_examples(tx: Tx, delivery_ids: Collection[str]) -> dict[str, Example]:
 
 def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:
     """Return all the work that has failed since a time. This reads the whole backlog."""
-    rows = tx.rows(sql("alert_failed_work"), (since_at, DISABLED_MANUALLY, ALERT))
+    rows = tx.rows(sql("alert_failed_work"), (since_at, ReasonCode.CUSTOMER.value, ALERT))
     return [FailedWork(_scopes(*row[:4]), *row[4:]) for row in rows]
 
 

@@ -53,6 +53,38 @@ class Lane(enum.IntEnum):
     REDRIVE = 2
 
 
+class ReasonCode(enum.StrEnum):
+    """Why a delivery or destination was changed. Decisions read this code, and people read the text beside it.
+
+    The values are stored, so never rename or reuse one.
+    """
+
+    OTHER = "other"
+    """A user's reason, or a system reason that no decision reads."""
+    UNSUBSCRIBED = "unsubscribed"
+    """Cancelled, because its endpoint no longer subscribes to the event type."""
+    REPLAY_STOPPED = "replay_stopped"
+    """Cancelled, because the resend or backfill that created it has stopped."""
+    REPLACED = "replaced:"
+    """Cancelled in favour of another job, whose ID follows the colon."""
+    DEBOUNCED = "debounced"
+    """Rescheduled by an enqueue with ``debounce``."""
+    SLOWED = "slowed"
+    """Rescheduled, because its tenant's jobs of this type keep failing."""
+    TYPE_FAILING = "type_failing"
+    """Rescheduled, because its event type keeps failing."""
+    SERVICE_RETURNED = "service_returned"
+    """Rescheduled, because its service is available again."""
+    RECOVERED = "recovered"
+    """Rescheduled by an endpoint's ``recover``."""
+    CHORD_MEMBER = "chord_member"
+    """Imported, and a member of a Celery chord."""
+    GONE = "gone"
+    """Disabled automatically after 410 Gone."""
+    CUSTOMER = "customer"
+    """Disabled through the endpoints API, so a customer may enable it again."""
+
+
 class HoldReason(enum.IntEnum):
     """Why a waiting delivery is not offered to workers. Stored by number."""
 

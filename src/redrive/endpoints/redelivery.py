@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.identity import to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
-from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.endpoints.records import RecoveryResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
@@ -41,6 +41,7 @@ MAX_RECOVERED: Final = 10_000
 _BATCH_SIZE: Final = 500
 _RESERVE_SIZE: Final = 2000
 _RESENT: Final = "resent through the endpoints API"
+_UNSUBSCRIBED: Final = "unsubscribed"
 _RECOVERED: Final = "recovered through the endpoints API"
 _END_OF_TIME: Final = 2**63 - 1
 
@@ -207,7 +208,7 @@ def recover(
             and (due_at := max(now, slots[state.seq]))
             < (state.deadline_at % BLOCKED_OFFSET_US if state.seq in replayed else state.due_at)
         }
-        reschedule(tx, now, due_times, actor=actor, reason=_RECOVERED)
+        reschedule(tx, now, due_times, actor=actor, reason=_RECOVERED, code=ReasonCode.RECOVERED)
         allow_attempt_now(tx, now, endpoint)
         counts = {"retried": len(due_times.keys() - replayed), "replayed": len(replayed)}
         append_audit(tx, now, actor, "endpoint.recover", endpoint.id, None, None, json.dumps(counts))
@@ -232,7 +233,7 @@ def _recovery_candidates(
     prefer_index_scans(tx)
     first_seq, _ = keys_between(tx, delivery.c.seq, delivery.c.first_queued_at, since, None)
     after = (first_seq or 0) - 1
-    criteria = (since, _END_OF_TIME if until is None else until, now, _RECOVERED, 4 * _BATCH_SIZE)
+    criteria = (since, _END_OF_TIME if until is None else until, now, ReasonCode.RECOVERED.value, 4 * _BATCH_SIZE)
     while rows := tx.rows(sql("endpoint_recoverable"), (endpoint_id, after, *criteria)):
         yield from map(RecoveryCandidate._make, rows)
         after = rows[-1][0]
@@ -250,7 +251,7 @@ def cancel_unsubscribed(ledger: Ledger, endpoint: StoredEndpoint, actor: str) ->
         tx.rows(sql("destination_lock"), (endpoint.id,))
         for current in list_endpoints(tx, endpoint.row.tenant, endpoint.id):  # it may have subscribed again
             seqs = [seq for seq, event_type in deliveries if not current.subscribes_to(event_type)]
-            cancel_deliveries(tx, now, seqs, actor, ExclusionReason.UNSUBSCRIBED.value)
+            cancel_deliveries(tx, now, seqs, actor, _UNSUBSCRIBED, ReasonCode.UNSUBSCRIBED)
 
     while rows := ledger.read_sync(read_batch):
         if unsubscribed := [row for row in rows if not endpoint.subscribes_to(row[1])]:

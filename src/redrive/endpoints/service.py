@@ -11,6 +11,7 @@ from redrive.access.declaration import BY_TENANT, operation
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.channels import read_channels
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.gates import GateKind, Rate
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us, long_duration_us
@@ -376,7 +377,7 @@ class Endpoints(EndpointDeliveries):
             stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
             if enabled:
                 store.check_may_enable(stored, actor)
-            switching.set_enabled(tx, now, stored.row, enabled, actor, reason)
+            switching.set_enabled(tx, now, stored.row, enabled, actor, reason, ReasonCode.CUSTOMER)
             return find_endpoint(tx, self.tenant, stored.id, with_blocker=True)
 
         stored = transact(actor, write)

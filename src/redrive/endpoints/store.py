@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain import gates
 from redrive.domain.actor import Role, role_of
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Rate
@@ -20,7 +21,6 @@ from redrive.domain.values import check_label
 from redrive.endpoints.inputs import EndpointUrl, display_url
 from redrive.endpoints.records import Endpoint, EndpointDelivery
 from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
-from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -33,7 +33,6 @@ from redrive.webhooks.model import read_records
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import Scheme, SignatureFormat
 from redrive.webhooks.stored_secrets import StoredSecrets
-from redrive.webhooks.switching import GONE
 from redrive.webhooks.url import parse_url
 
 _AUTHORIZATION: Final = "Authorization"
@@ -89,8 +88,8 @@ class StoredEndpoint(NamedTuple):
         if self.row.enabled:
             return None
         if self.row.probe_at is not None:
-            return "gone" if self.row.disabled_why == GONE else "failing"
-        return "manual" if self.row.disabled_why == DISABLED_MANUALLY else "staff"
+            return "gone" if self.row.disabled_code == ReasonCode.GONE else "failing"
+        return "manual" if self.row.disabled_code == ReasonCode.CUSTOMER else "staff"
 
     def subscribes_to(self, event_type: str) -> bool:
         """Return whether the endpoint gets events of this type."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.domain.delivery import Disposition, Lane, QueueStage
+from redrive.domain.delivery import Disposition, Lane, QueueStage, ReasonCode
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text
@@ -18,11 +18,9 @@ from redrive.insight.health.causes import Cause, CauseFinder, gate_of
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import format_relative_time as format_relative_time
 from redrive.insight.health.wording import format_time as format_time
-from redrive.ledger.lifecycle.slowing import SLOWING_REASON
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.maintenance.failing_types import POSTPONEMENT_REASON
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
@@ -173,8 +171,8 @@ def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: s
 
 def _postponement_text(tx: Tx, seq: int, due_at: int) -> str:
     """Return a clause that explains a due time that was set because of other deliveries' failures, if it was."""
-    for *_, reason, amount in tx.rows(sql("transitions"), (seq,)):
-        if amount == due_at and reason in (POSTPONEMENT_REASON, SLOWING_REASON):
+    for *_, reason, amount, code in tx.rows(sql("transitions"), (seq,)):
+        if amount == due_at and code in (ReasonCode.TYPE_FAILING, ReasonCode.SLOWED):
             return f"; postponed because {reason}"
     return ""
 

@@ -415,6 +415,8 @@ class DisabledDestination(Record):
     name: str
     disabled_at: int | None
     why: str | None
+    by_customer: bool = False
+    """Whether it was disabled through the endpoints API."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,8 @@ Each file in ``sql/`` covers one topic. Statements are written for PostgreSQL, b
 
 For SQLite, the schema prefix and casts are removed and a few functions are renamed. If that is not enough, write one
 version per dialect, under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``.
+
+To decide by a row's reason, compare its code, such as ``{transition_code}``. See ``templates/reason_codes.sql``.
 """
 
 from __future__ import annotations
@@ -48,13 +50,24 @@ def load_statements(dialect: Dialect) -> dict[str, str]:
     return read(files("redrive.ledger") / "sql", dialect)
 
 
+@cache
+def reason_expressions() -> dict[str, str]:
+    """Return the expressions that read reason codes, by their placeholder."""
+    file = files("redrive.ledger") / "sql" / "templates" / "reason_codes.sql"
+    parts = _HEADING.split(file.read_text(encoding="utf-8"))
+    return {f"{{{name}}}": strip_comments(text) for name, text in zip(parts[1::3], parts[3::3], strict=True)}
+
+
 def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
     """Load the statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a duplicate name."""
     statements: dict[str, str] = {}
     for file in folder.iterdir():
         if not file.name.endswith(".sql"):
             continue
-        parts = _HEADING.split(file.read_text(encoding="utf-8"))
+        source = file.read_text(encoding="utf-8")
+        for placeholder, expression in reason_expressions().items():
+            source = source.replace(placeholder, expression)
+        parts = _HEADING.split(source)
         for name, only_dialect, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
             if only_dialect not in (None, dialect):
                 continue

@@ -317,7 +317,7 @@ def _already_ended_error(delivery_id: str, row: StateRow) -> Conflict:
 
 def _describe_hold(tx: Tx, seq: int, category: str) -> str:
     """Return a message suffix that says who last held the delivery, when and why, or an empty string."""
-    # The history's columns are: number, at, kind, generation, fence, category, actor, reason, amount.
+    # The history's columns are: number, at, kind, generation, fence, category, actor, reason, amount, code.
     entries = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held" and row[5] == category]
     if not entries:
         return ""

@@ -97,7 +97,7 @@ def resume_commands(tx: Tx, blocking: Iterable[PauseView], actor: str) -> Iterat
     names = ScopeFormatter(tx)
     for pause in blocking:
         gate = pauses.gate_of(pause)
-        if _may_control(tx, actor, gate) and not pauses.is_erasure_pause(tx, gate, pause.reason):
+        if _may_control(tx, actor, gate) and not pauses.is_erasure_pause(tx, gate):
             yield f"redrive resume {names.exact_options(gate)} --reason fixed"
 
 

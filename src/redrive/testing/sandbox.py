@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 
 MAX_ITEMS: Final = 1000
 """The maximum number of rows per query, and of clock advances per drain."""
+_PAUSE_ACTOR: Final = "redrive sandbox"
 _PAUSE_REASON: Final = "schedules do not run automatically in a sandbox"
 _IN_MEMORY: Final = re.compile(r"sqlite://(/?$|/.*(:memory:|mode=memory))")
 _UNCOMMITTED: Final = "the sandbox cannot run jobs that were enqueued in a transaction that is still open"
@@ -251,7 +252,7 @@ class Sandbox(ReportsWrongTypes):
     def _start_schedules(self) -> list[str]:
         """Resume the schedules that the sandbox has paused, and return their names."""
         self.app._runs_schedules = True
-        names = [schedule.name for schedule in self.app.schedules.list() if schedule.paused_why == _PAUSE_REASON]
+        names = [schedule.name for schedule in self.app.schedules.list() if schedule.paused_by == _PAUSE_ACTOR]
         for name in names:
             self.app.schedules.resume(name)
         return names
@@ -260,7 +261,7 @@ class Sandbox(ReportsWrongTypes):
         self.app._runs_schedules = False
         for name in names:
             with contextlib.suppress(Conflict):  # a job has paused it
-                self.app.schedules.pause(name, reason=_PAUSE_REASON)
+                self.app.schedules.pause(name, reason=_PAUSE_REASON, actor=_PAUSE_ACTOR)
 
     async def _work_until(self, ends_at: int | None) -> None:
         """Run a burst at each time that work is due, up to ``ends_at`` or until none is left."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
@@ -453,7 +454,7 @@ class Destinations:
 
     def disable_gone(self, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
         """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
-        self.disable_automatically(destination_id, GONE, probe_us)
+        switching.disable_automatically(self._ledger, destination_id, GONE, probe_us, None, None, ReasonCode.GONE)
 
     def disable_automatically(
         self,

@@ -18,7 +18,7 @@ from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
-from redrive.webhooks.guard import NAT64, AddressPolicy, IPAddress
+from redrive.webhooks.guard import NAT64, AddressPolicy, IPAddress, is_port_allowed
 from redrive.webhooks.sender.resolver import literal_address, system_lookup
 from redrive.webhooks.url import ParsedUrl, parse_url
 
@@ -95,7 +95,7 @@ class EndpointAddresses:
         try:
             self.policy.check_target(target)
         except ForbiddenAddress as exc:
-            if exc.message.startswith("SSRF"):
+            if is_port_allowed(self.policy, target):
                 raise _not_public_error(target) from None
             hint = "add the port to the endpoint_allowed_ports setting"
             raise ForbiddenAddress(exc.message, param="url", hint=hint) from None

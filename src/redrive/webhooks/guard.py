@@ -222,9 +222,7 @@ class AddressPolicy:
         """
         if target.scheme != "https" and not self.allow_http:
             raise _forbidden_error("plain http is not allowed", "use https, or allow http for this destination")
-        if target.port not in self.allowed_ports and not (
-            self.allow_http and target.scheme == "http" and target.port == 80
-        ):
+        if not is_port_allowed(self, target):
             raise _forbidden_error(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
         host = target.host
         if target.is_literal:
@@ -241,6 +239,11 @@ class AddressPolicy:
                 f"SSRF protection blocks {host} ({reason})",
                 "to allow a private network, add it to the allowed_private setting",
             )
+
+
+def is_port_allowed(policy: AddressPolicy, target: ParsedUrl) -> bool:
+    """Return whether a policy allows a URL's port."""
+    return target.port in policy.allowed_ports or (policy.allow_http and target.scheme == "http" and target.port == 80)
 
 
 def _ipv6_block_reason(number: int) -> str | None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
@@ -56,9 +57,11 @@ def mark_removed(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str)
     append_audit(tx, now, actor, "destination.remove", row.destination_id, reason, before, after)
 
 
-def cancel_deliveries(tx: Tx, now: int, seqs: Iterable[int], actor: str, reason: str) -> tuple[int, int]:
+def cancel_deliveries(
+    tx: Tx, now: int, seqs: Iterable[int], actor: str, reason: str, code: ReasonCode = ReasonCode.OTHER
+) -> tuple[int, int]:
     """Cancel those deliveries that are waiting, and request it of the running ones. Return both counts."""
-    return cancel(tx, now, lock_deliveries(tx, seqs), actor, reason)
+    return cancel(tx, now, lock_deliveries(tx, seqs), actor, reason, code=code)
 
 
 def cancel_pending(

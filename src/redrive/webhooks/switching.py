@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.units import DAY
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.holds import hold_waiting
@@ -26,20 +27,32 @@ _STATES: Final = ("enabled", "disabled")
 _log = logging.getLogger("redrive.webhooks")
 
 
-def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str, reason: str | None) -> None:
+def set_enabled(
+    tx: Tx,
+    now: int,
+    row: DestinationRow,
+    enabled: bool,
+    actor: str,
+    reason: str | None,
+    code: ReasonCode = ReasonCode.OTHER,
+) -> None:
     """Enable or disable a destination for an operator, with its row locked. Call :func:`set_holds` after the commit.
 
     Disabling a destination that was disabled automatically makes that manual, so no trial delivery re-enables it.
     """
-    if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
+    if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason, code):
         if enabled:
             destination_state.record_enabled(tx, now, row.destination_id, f"by {actor}")
         action, states = ("enable", _STATES[::-1]) if enabled else ("disable", _STATES)
-        append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
-    elif not enabled and destination_state.taken_over(tx, now, row.destination_id, reason or ""):
+        append_audit(
+            tx, now, actor, f"destination.{action}", row.destination_id, reason, *states, code=None if enabled else code
+        )
+    elif not enabled and destination_state.taken_over(tx, now, row.destination_id, reason or "", code):
         destinations.bump_revision(tx)
         previous_state = row.disabled_why if row.probe_at is None else f"disabled automatically: {row.disabled_why}"
-        append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled")
+        append_audit(
+            tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled", code=code
+        )
 
 
 def disable_automatically(
@@ -49,6 +62,7 @@ def disable_automatically(
     probe_us: int,
     still: Callable[[Tx], object] | None,
     stop: threading.Event | None,
+    code: ReasonCode = ReasonCode.OTHER,
 ) -> None:
     """Disable a destination, hold its pending deliveries, and schedule a notification event.
 
@@ -61,11 +75,11 @@ def disable_automatically(
         if (
             row is None
             or (still is not None and not still(tx))
-            or not destinations.set_enabled(tx, destination_id, False, now, why)
+            or not destinations.set_enabled(tx, destination_id, False, now, why, code)
         ):
             return None
         destination_state.record_disabled(tx, now, destination_id, why, probe_us)
-        append_audit(tx, now, SYSTEM_ACTOR, "destination.disable", destination_id, why, *_STATES)
+        append_audit(tx, now, SYSTEM_ACTOR, "destination.disable", destination_id, why, *_STATES, code=code)
         return row.name
 
     name = ledger.transact_sync(operation, "operator")
@@ -75,7 +89,7 @@ def disable_automatically(
             "destination %s (%s) %s; disabled; %d %s held",
             destination_id,
             name,
-            f"returned {why}" if why == GONE else why,
+            f"returned {why}" if code is ReasonCode.GONE else why,
             held,
             "delivery" if held == 1 else "deliveries",
         )

@@ -17,7 +17,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.celery_message import CAPTURED_VERSION
-from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery
+from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery, ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import Category
@@ -244,7 +244,9 @@ def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, linea
     state = lock_state(tx, seq)
     assert state is not None  # inserted by this transaction
     category = dead_letter.reason if entry.copy_of is None else Category.POSSIBLE_COPY
-    record_transition(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe_import(tx, dead_letter, lineage))
+    reason = _describe_import(tx, dead_letter, lineage)
+    code = ReasonCode.CHORD_MEMBER if dead_letter.in_chord else ReasonCode.OTHER
+    record_transition(tx, now, seq, IMPORTED, 0, 0, category, str(actor), reason, code=code)
     finish_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
     failure = dead_letter.failure
     message = failure.message if entry.queue.store_error_message else None

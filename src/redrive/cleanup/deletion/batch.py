@@ -43,6 +43,14 @@ HELD_WITHOUT_HOLD: Final = sa.func.coalesce(PARTITION.c.bounds["held_without_hol
 """The held rows of a finished partition that no open hold protects."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
 """Whether a partition's problem makes its attempts fail until an operator fixes it, as a renamed column does."""
+AWAITS_CONFIRMATION: Final = (PARTITION.c.bounds["unconfirmed_round"].as_integer() == PARTITION.c.round) | (
+    PARTITION.c.problem == "not swept without confirmation"  # releases up to 0.9.0 store only this text
+)
+"""Whether a partition's current round ended because its tenant needs confirmation."""
+ENDED_BY_ERASURE: Final = PARTITION.c.bounds["erased_round"].as_integer().is_not_distinct_from(
+    PARTITION.c.round
+) | PARTITION.c.problem.is_not_distinct_from("the tenant was erased")  # releases up to 0.9.0 store only this text
+"""Whether a partition's current round ended because its tenant was erased."""
 _LOCK_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
 _UPDATE_PARTITION: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
 _SELECT_SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
@@ -333,7 +341,8 @@ def _end_if_stopped(
     if sweep.cancelled_at is not None:
         return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
     if partition.tenant in SweepOmissions.from_subject(sweep.subject).tenants:
-        return _end_partition(db, partition, now, PartitionResult.CANCELLED, {**versions, "problem": UNCONFIRMED})
+        marks = {"problem": UNCONFIRMED, "bounds": {**partition.bounds, "unconfirmed_round": partition.round}}
+        return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions | marks)
     if not policy.enabled:
         return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
     return None

@@ -17,10 +17,10 @@ from redrive.cleanup.catalog.periods import INVALID_CUTOFF, INVALID_PERIOD, desc
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP
 from redrive.cleanup.deletion.batch import (
     BLOCKED,
+    ENDED_BY_ERASURE,
     FAILING,
     HELD_WITHOUT_HOLD,
     RESUMABLE,
-    TENANT_ERASED,
     PartitionResult,
     chain_digest,
 )
@@ -52,9 +52,7 @@ Standing = Callable[[str], str]
 _UNFINISHED: Final = (None, *RESUMABLE)
 """Results of partitions that may have left deletable rows. None means that the partition has not ended."""
 _HAS_INVALID_PERIOD: Final = sa.cast(PARTITION.c.bounds["cutoff_at"].as_string(), sa.BigInteger()) == INVALID_CUTOFF
-_IS_STOPPED: Final = sa.and_(
-    PARTITION.c.result == PartitionResult.CANCELLED, PARTITION.c.problem.is_distinct_from(TENANT_ERASED)
-)
+_IS_STOPPED: Final = sa.and_(PARTITION.c.result == PartitionResult.CANCELLED, ~ENDED_BY_ERASURE)
 
 
 @dataclass(frozen=True, slots=True)

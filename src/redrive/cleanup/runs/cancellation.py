@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.database.guard import admit_alone, stop_batches
 from redrive.cleanup.database.tables import PARTITION, SWEEP
-from redrive.cleanup.deletion.batch import UNCONFIRMED, PartitionResult
+from redrive.cleanup.deletion.batch import AWAITS_CONFIRMATION, PartitionResult
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.report import build_sweep_view, load_sweep
 from redrive.cleanup.runs.admission import CHUNK_SIZE, SweepPartition
@@ -76,7 +76,7 @@ def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int, only_unc
     is_stopped = (
         partition_columns.sweep == sweep.sweep,
         partition_columns.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED)),
-        partition_columns.problem == UNCONFIRMED if only_unconfirmed else sa.true(),
+        AWAITS_CONFIRMATION if only_unconfirmed else sa.true(),
     )
     page_query = (
         sa.select(*columns)

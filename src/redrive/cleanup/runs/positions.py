@@ -75,6 +75,8 @@ def close_tenant_partitions(target: SweptDatabase, tenants: Collection[str], now
             ending = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": TENANT_ERASED}
             if partition.result in (None, *RESUMABLE):
                 bounds["until_at"] = 0
+            if partition.result is None:
+                bounds["erased_round"] = partition.round
             _update_partition(db, partition, bounds=bounds, cursor=None, **({} if partition.result else ending))
 
 

@@ -30,7 +30,6 @@ from redrive.insight.status_report import read_status
 from redrive.insight.storage import read_retention
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.status import MAX_DISABLED
@@ -247,7 +246,7 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
 
         facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
     for destination in view.disabled:
-        if destination.why == DISABLED_MANUALLY:  # a customer's own choice
+        if destination.by_customer:
             continue
         since = ""
         if destination.disabled_at is not None:

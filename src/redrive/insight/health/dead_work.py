@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.handlers import ALERT, WEBHOOK, executor_of, is_reported_error
 from redrive.domain.identity import to_text
 from redrive.insight.explanation import describe_failure
@@ -16,7 +17,6 @@ from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseS
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
-from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import ABSENT, Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
@@ -113,7 +113,7 @@ def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGr
 
 
 def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool) -> list[DeadGroup]:
-    params = (tenant, DISABLED_MANUALLY, cap, ALERT, int(merge_endpoints))
+    params = (tenant, ReasonCode.CUSTOMER.value, cap, ALERT, int(merge_endpoints))
     return list(map(DeadGroup._make, tx.rows(sql("letters_unacknowledged"), params)))
 
 

@@ -357,7 +357,7 @@ class ScopeWording:
         params = (int(view.gate.kind), view.name)
         for since, _, actor, reason, stops_age in known or self._tx.rows(sql("why_pause"), params):
             summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
-            if is_erasure_pause(self._tx, view.gate, reason):
+            if is_erasure_pause(self._tx, view.gate):
                 return Wording(summary, "let a worker finish the erasure", "redrive ledger erasures")
             end += "; deliveries do not expire while paused" if stops_age else ""
         return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")

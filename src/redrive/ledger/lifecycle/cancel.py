@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from redrive.domain.delivery import Disposition
+from redrive.domain.delivery import Disposition, ReasonCode
 from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
@@ -28,7 +28,15 @@ def lock_deliveries(tx: Tx, seqs: Iterable[int]) -> list[LockedDelivery]:
     return [LockedDelivery._make(row) for row in rows]
 
 
-def cancel(tx: Tx, now: int, deliveries: Sequence[LockedDelivery], actor: str, reason: str | None) -> tuple[int, int]:
+def cancel(
+    tx: Tx,
+    now: int,
+    deliveries: Sequence[LockedDelivery],
+    actor: str,
+    reason: str | None,
+    *,
+    code: str = ReasonCode.OTHER,
+) -> tuple[int, int]:
     """Cancel the waiting deliveries, and request cancellation of the running ones. Return both counts.
 
     Deliveries that have ended, or whose cancellation is already requested, are not changed or counted.
@@ -40,5 +48,7 @@ def cancel(tx: Tx, now: int, deliveries: Sequence[LockedDelivery], actor: str, r
         (running, "cancel_request", "cancel_requested"),
     ):
         tx.many(sql(statement), [(row.seq,) for row in rows])
-        record_transitions(tx, now, [(row.seq, row.generation, row.fence) for row in rows], kind, actor, reason)
+        record_transitions(
+            tx, now, [(row.seq, row.generation, row.fence) for row in rows], kind, actor, reason, code=code
+        )
     return len(waiting), len(running)

@@ -63,7 +63,7 @@ def cancelled_events(tx: Tx, destination: str, event_seqs: Collection[int]) -> s
 
     Halting a resend and unsubscribing also cancel deliveries, but resuming and subscribing again undo those decisions.
     """
-    params = (int_array(tx, event_seqs), destination, ExclusionReason.UNSUBSCRIBED.value)
+    params = (int_array(tx, event_seqs), destination)
     return {event_seq for (event_seq,) in tx.rows(sql("withdrawal_cancelled_events"), params)}
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
+from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason, ReasonCode
 from redrive.domain.release import ReplayState
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
@@ -88,7 +88,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
     if redrive.creates_deliveries:
         copies = [LockedDelivery(item.seq, item.disposition, item.generation, item.fence) for item in withdrawn]
-        cancel(tx, now, copies, actor, reason)
+        cancel(tx, now, copies, actor, reason, code=ReasonCode.REPLAY_STOPPED)
         if pending_ids:
             tx.many(sql("resend_item_set"), [(redrive.number, item, "to_go", None, now, 0) for item in pending_ids])
     else:

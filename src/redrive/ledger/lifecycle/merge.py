@@ -13,7 +13,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, HoldReason, MatchedJob, NewDelivery
+from redrive.domain.delivery import (
+    AcceptResult,
+    Disposition,
+    EnqueueResult,
+    HoldReason,
+    MatchedJob,
+    NewDelivery,
+    ReasonCode,
+)
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.ordering import Ordering
@@ -178,7 +186,8 @@ class _Merger:
     ) -> None:
         """Store a pending job's new due time and deadline, and record each change in its history."""
         if new.due_at != job.due_at:
-            reschedule(self.tx, now, {job.seq: new.due_at}, actor=self.order.producer, reason=mode.value)
+            code = ReasonCode.DEBOUNCED if mode is MergeMode.DEBOUNCE else ReasonCode.OTHER
+            reschedule(self.tx, now, {job.seq: new.due_at}, actor=self.order.producer, reason=mode.value, code=code)
         # The extension without a category is the credit for pauses.
         extensions = {None: old.deadline_at - job.deadline_at, mode.value: new.deadline_at - old.deadline_at}
         for category, amount in extensions.items():
@@ -198,9 +207,12 @@ class _Merger:
             budget=(job.attempts_left, timing.deadline_at),
             hold=HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold),
         )
-        reason = f"replaced by {to_text('dlv', item.delivery_id)}"
+        new_id = to_text("dlv", item.delivery_id)
+        reason, code = f"replaced by {new_id}", ReasonCode.REPLACED + new_id
         # Cancel first, to make room under a queue depth limit.
-        cancel(tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason)
+        cancel(
+            tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason, code=code
+        )
         draft = item._replace(available_at=timing.due_at)
         result = create_successor(tx, Succession.REPLACEMENT, predecessor, draft, lambda new: self.store(new)[0])
         entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at, 0)

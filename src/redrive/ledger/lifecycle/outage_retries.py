@@ -9,6 +9,7 @@ import json
 from collections import defaultdict
 from typing import Final
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.identity import compute_route_id, compute_share_id
 from redrive.ledger.lifecycle.reschedule import reschedule
@@ -29,8 +30,8 @@ def advance_retries(tx: Tx, now: int, destination: str, down_since: int) -> None
         shares[handler].add(compute_share_id(tenant))
     row = destinations.find(tx, destination)
     reports_outcomes = row is not None and json.loads(row.settings).get("reports_outcomes", False)
-    room = _MAX_JOBS
+    room, code = _MAX_JOBS, ReasonCode.SERVICE_RETURNED
     for handler in shares:
         queues = compute_route_id(handler, CURRENT_VERSION), int_array(tx, shares[handler])
-        rows = tx.rows(sql("outage_lock_retries"), (*queues, destination, _REASON, room, now, int(reports_outcomes)))
-        room -= reschedule(tx, now, {seq: now for (seq,) in rows}, actor=SYSTEM_ACTOR, reason=_REASON)
+        rows = tx.rows(sql("outage_lock_retries"), (*queues, destination, code.value, room, now, int(reports_outcomes)))
+        room -= reschedule(tx, now, {seq: now for (seq,) in rows}, actor=SYSTEM_ACTOR, reason=_REASON, code=code)

@@ -5,11 +5,20 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
+from redrive.domain.delivery import ReasonCode
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 
-def reschedule(tx: Tx, now: int, due_times: Mapping[int, int], *, actor: str, reason: str | None) -> int:
+def reschedule(
+    tx: Tx,
+    now: int,
+    due_times: Mapping[int, int],
+    *,
+    actor: str,
+    reason: str | None,
+    code: ReasonCode = ReasonCode.OTHER,
+) -> int:
     """Move deliveries earlier or later, and return the number moved. Deliveries that are not waiting are ignored.
 
     ``due_times`` maps the seqs of deliveries that the caller has locked to their new times. Each move adds a
@@ -18,6 +27,6 @@ def reschedule(tx: Tx, now: int, due_times: Mapping[int, int], *, actor: str, re
     """
     times = json.dumps(due_times)
     if tx.dialect == "postgres":
-        return tx.run(sql("reschedule"), (times, now, str(actor), reason))
-    tx.run(sql("reschedule_note"), (times, now, str(actor), reason))
+        return tx.run(sql("reschedule"), (times, now, str(actor), reason, code.value))
+    tx.run(sql("reschedule_note"), (times, now, str(actor), reason, code.value))
     return tx.run(sql("reschedule"), (times,))

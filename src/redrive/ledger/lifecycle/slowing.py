@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.blame import FORGET_US, SEVERAL, SLOW_FAILURE_US, Streak, Streaks, Verdict
 from redrive.domain.breaker import BreakerRules
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.handlers import ALERT_TENANT, is_tenant_job
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import JobTally
@@ -97,7 +98,7 @@ def _lock_backlogs(tx: Tx, now: int, streaks: Streaks, to_slow: Sequence[JobTall
     for tally in to_slow:
         streak = streaks.by_work[tally.tenant, tally.handler]
         for queue in tx.rows(sql("slowing_queue"), (tally.failed_seq,)):
-            jobs = tx.rows(sql("slowing_lock_due"), (*queue, SLOWING_REASON, room, now, _MARGIN_US))
+            jobs = tx.rows(sql("slowing_lock_due"), (*queue, ReasonCode.SLOWED.value, room, now, _MARGIN_US))
             if jobs and (len(jobs) >= min(SEVERAL, room) or streak.slowed_at is not None):
                 room -= len(jobs)
                 yield _Backlog(tally, streak, tuple(queue), jobs)
@@ -116,7 +117,7 @@ def _postpone(tx: Tx, now: int, backlog: _Backlog, interval_us: int) -> None:
             due_times[seq] = due_at
     if due_times:
         streak.slowed_at, streak.queues = streak.slowed_at or now, tuple(sorted({*streak.queues, backlog.queue}))
-        reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=SLOWING_REASON)
+        reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=SLOWING_REASON, code=ReasonCode.SLOWED)
 
 
 def _resume(tx: Tx, now: int, streaks: Streaks) -> bool:
@@ -125,7 +126,7 @@ def _resume(tx: Tx, now: int, streaks: Streaks) -> bool:
     resuming = [streak for streak in streaks.by_work.values() if streak.queues and streak.slowed_at is None]
     for streak in resuming[:_MAX_STREAKS]:
         for queue in streak.queues:
-            rows = tx.rows(sql("slowing_postponed"), (*queue, SLOWING_REASON, room, now))
+            rows = tx.rows(sql("slowing_postponed"), (*queue, ReasonCode.SLOWED.value, room, now))
             locked = {seq for (seq,) in tx.rows(sql("bulk_lock"), (int_array(tx, (seq for seq, _ in rows)),))}
             due_times = {seq: max(now, retry_at) for seq, retry_at in rows if seq in locked}
             room -= reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=_RESUMING_REASON)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.identity import from_text
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Tx
@@ -19,9 +20,12 @@ def record_transition(
     category: str | None = None,
     actor: str | None = None,
     reason: str | None = None,
+    *,
+    code: str = ReasonCode.OTHER,
 ) -> None:
     """Append a state change to a delivery's history, with its replay number and fencing token."""
-    tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason))
+    stored_code = None if reason is None else str(code)
+    tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason, stored_code))
 
 
 def record_transitions(
@@ -32,10 +36,13 @@ def record_transitions(
     actor: str,
     reason: str | None,
     category: str | None = None,
+    *,
+    code: str = ReasonCode.OTHER,
 ) -> None:
     """Append the same entry to the history of several deliveries, given as (seq, generation, fence)."""
     entries = [
-        (seq, now, kind, generation, fence, category, str(actor), reason) for seq, generation, fence in deliveries
+        (seq, now, kind, generation, fence, category, str(actor), reason, str(code))
+        for seq, generation, fence in deliveries
     ]
     tx.many(sql("transition_insert"), entries)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from redrive.domain.breaker import BreakerRules
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
@@ -20,7 +21,7 @@ FIRST_PROBE_US: Final = BreakerRules().probe_us
 Each later delay equals the time that the destination has been disabled so far, up to one day.
 """
 DISABLED_MANUALLY: Final = "disabled through the endpoints API"
-"""The stored reason that distinguishes ``Endpoints.disable`` from an operator's, which customers cannot reverse."""
+"""The reason that ``Endpoints.disable`` records."""
 
 
 def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: int = FIRST_PROBE_US) -> None:
@@ -46,13 +47,13 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     return True
 
 
-def taken_over(tx: Tx, now: int, destination_id: str, why: str) -> bool:
+def taken_over(tx: Tx, now: int, destination_id: str, why: str, code: ReasonCode = ReasonCode.OTHER) -> bool:
     """Convert an automatic disable to a manual one, so that no trial delivery re-enables the destination.
 
     An operator's disable also replaces a customer's, so that the customer cannot reverse it. Returns False if the
     destination was disabled in neither way.
     """
-    if not tx.run(sql("destination_taken_over"), (destination_id, why, now, DISABLED_MANUALLY)):
+    if not tx.run(sql("destination_taken_over"), (destination_id, why, now, code.value)):
         return False
     gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
     return True

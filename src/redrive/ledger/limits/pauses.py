@@ -191,7 +191,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
     """
     tx.rows(sql("gates_lock"))
     pause = find(tx, now, gate)
-    if is_erasure_pause(tx, gate, pause.reason):
+    if is_erasure_pause(tx, gate):
         hint = "the erasure ends the pause; for its progress, run: redrive ledger erasures"
         raise Conflict(f"tenant {gate.name} is being erased", param="gate", hint=hint)
     end_pause(tx, now, pause, now, actor, reason)
@@ -201,10 +201,9 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
     return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
 
 
-def is_erasure_pause(tx: Tx, gate: Gate, reason: str) -> bool:
-    """Return whether an unfinished erasure has paused a scope."""
-    is_marked = gate.kind is GateKind.TENANT and reason == ERASURE_REASON
-    return is_marked and bool(tx.rows(sql("tenant_erasure_running"), (gate.name,)))
+def is_erasure_pause(tx: Tx, gate: Gate) -> bool:
+    """Return whether a paused scope is a tenant that is being erased. Only the erasure ends that pause."""
+    return gate.kind is GateKind.TENANT and bool(tx.rows(sql("tenant_erasure_running"), (gate.name,)))
 
 
 def is_paused(tx: Tx, now: int, gate: Gate) -> bool:

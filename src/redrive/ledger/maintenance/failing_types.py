@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.breaker_evidence import EXCUSE_US, BreakerEvidence
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
@@ -79,4 +80,5 @@ def _postpone(rules: BreakerRules, events: list[_WaitingEvent], tx: Tx, now: int
         if now + 2 * delay_us < event.deadline_at:
             due_times[event.seq] = now + delay_us
     unchanged = tx.rows(sql("breaker_lock_due"), (int_array(tx, due_times), now + _CLEARED_US))
-    reschedule(tx, now, {seq: due_times[seq] for (seq,) in unchanged}, actor=SYSTEM_ACTOR, reason=POSTPONEMENT_REASON)
+    due_times = {seq: due_times[seq] for (seq,) in unchanged}
+    reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=POSTPONEMENT_REASON, code=ReasonCode.TYPE_FAILING)

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.delivery import Disposition
+from redrive.domain.delivery import Disposition, ReasonCode
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.outcome import Category
-from redrive.domain.pending import REPLACES, MergeMode
+from redrive.domain.pending import REPLACES
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -72,6 +72,7 @@ class _Transition(NamedTuple):
     reason: str | None
     amount: Any
     """The new due time of a ``rescheduled`` delivery, or the microseconds by which its age was extended."""
+    code: str
 
 
 def resolve_seq(tx: Tx, text_id: str) -> int:
@@ -172,9 +173,7 @@ class _Timeline:
         self._add_running_attempt()
         deferral_counts = self._deferral_counts()
         # Of the reschedules caused by debouncing, show only the last, with their count.
-        debounced = [
-            row.number for row in self.transitions if row.kind == "rescheduled" and row.reason == MergeMode.DEBOUNCE
-        ]
+        debounced = [row.number for row in self.transitions if row.code == ReasonCode.DEBOUNCED]
         counts, superseded = deferral_counts | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
         for transition in self.transitions:
             if transition.number not in superseded:
@@ -363,7 +362,7 @@ class _Timeline:
 
     def _add_transition(self, transition: _Transition, count: int | None) -> None:
         """Add the entry for a transition. ``count`` is the number of deferrals or reschedules that it stands for."""
-        number, at, kind, generation, fence, category, actor, reason, amount = transition
+        number, at, kind, generation, fence, category, actor, reason, amount, _code = transition
         text = _transition_text(transition)
         if count is not None and count > 1:
             text += f" ({count} times)"

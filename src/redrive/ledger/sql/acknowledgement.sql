@@ -24,7 +24,7 @@ WITH letters AS MATERIALIZED (
                    ORDER BY dead_letter + 0 DESC LIMIT $3::bigint) AS of_tenant
   ) AS newest
   WHERE handler <> $4::text
-    AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
+    AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND {destination_code} = $2::text)
 ), grouped (handler, destination, task, category, status, error, location, size, since_at, newest, failed_at, tenant) AS (
   SELECT l.handler, CASE WHEN l.handler = 'webhook' THEN l.destination END, l.task, l.category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, count(*), min(l.died_at), max(l.dead_letter),

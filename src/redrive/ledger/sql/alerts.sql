@@ -72,5 +72,5 @@ SELECT handler, destination, tenant, destination IN (SELECT destination_id FROM 
        generation > 0, min(due_at), max(failed_at)
 FROM failed
 WHERE failed_at >= $1::bigint AND handler <> $3::text
-  AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
+  AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND {destination_code} = $2::text)
 GROUP BY handler, destination, tenant, generation > 0

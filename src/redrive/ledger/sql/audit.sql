@@ -14,14 +14,15 @@ SELECT digest, audit FROM {schema}.audit ORDER BY audit DESC LIMIT 1
 
 -- name: audit_insert (postgres)
 -- Run audit_lock first, so that this statement sees the previous row and numbers entries without gaps.
-INSERT INTO {schema}.audit (audit, at, actor, action, target, reason, before, after, digest, role, source, tenant)
+INSERT INTO {schema}.audit (audit, at, actor, action, target, reason, before, after, digest, role, source, tenant,
+                            reason_code)
 SELECT coalesce(max(audit), 0) + 1, $1::bigint, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text, $8::bytea,
-       $9::text, $10::text, $11::text
+       $9::text, $10::text, $11::text, $12::text
 FROM {schema}.audit
 
 -- name: audit_insert (sqlite)
-INSERT INTO audit (at, actor, action, target, reason, before, after, digest, role, source, tenant)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)
+INSERT INTO audit (at, actor, action, target, reason, before, after, digest, role, source, tenant, reason_code)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)
 
 -- name: audit_newest
 -- Time and new value of the latest entry with this target and action. $1 target $2 action $3 after

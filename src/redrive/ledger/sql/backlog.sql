@@ -148,7 +148,7 @@ LEFT JOIN destination x ON (d.handler = 'webhook' OR d.event_seq IS NOT NULL) AN
 -- name: backlog_unusable_destinations
 -- The destinations that are disabled, or whose secrets all have an expiry, as backlog.UnusableDestination with the settings.
 -- $1 tenant, or null for all
-SELECT x.destination_id, x.tenant, x.name, x.enabled, x.disabled_at, x.disabled_why, x.probe_at,
+SELECT x.destination_id, x.tenant, x.name, x.enabled, x.disabled_at, x.disabled_why, {destination_code}, x.probe_at,
        (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id),
        CASE WHEN x.settings NOT LIKE '%"until":null%' THEN x.settings END
 FROM {schema}.destination x
@@ -204,13 +204,13 @@ SELECT handler, min(at) FROM (
 
 -- name: backlog_dead_letters
 -- A capped count of the open dead letters and the earliest of those counted, without the endpoints that their customers
--- have disabled. $1 tenant, or null for all $2 the reason that such an endpoint records $3 cap
+-- have disabled. $1 tenant, or null for all $2 the reason code that such an endpoint records $3 cap
 -- The last column counts those that a user has acknowledged. A migration acknowledges with the time 0.
 SELECT count(*), min(died_at), count(nullif(acknowledged_at, 0)) FROM (
   SELECT died_at, acknowledged_at FROM (
     SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND $1::text IS NULL
     UNION ALL SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND tenant = $1::text
   ) AS letters
-  WHERE destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
+  WHERE destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND {destination_code} = $2::text)
   LIMIT $3::bigint
 ) AS counted

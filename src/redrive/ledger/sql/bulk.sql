@@ -33,23 +33,23 @@ SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: reschedule_note (sqlite)
--- Record the new due times of waiting deliveries. ?1 JSON object of times by seq ?2 now ?3 actor ?4 reason
-INSERT INTO transition (seq, at, kind, generation, fence, actor, reason, amount)
-SELECT s.seq, ?2, 'rescheduled', s.generation, s.fence, ?3, ?4, j.value
+-- Record the new due times of waiting deliveries. ?1 JSON object of times by seq ?2 now ?3 actor ?4 reason ?5 code
+INSERT INTO transition (seq, at, kind, generation, fence, actor, reason, reason_code, amount)
+SELECT s.seq, ?2, 'rescheduled', s.generation, s.fence, ?3, ?4, ?5, j.value
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = CAST(j.key AS INTEGER)
 WHERE s.disposition + 0 = 0
 
 -- name: reschedule (postgres)
 -- Set and record the due times of waiting deliveries. Stage 1 keeps a delivery out of the ready queue until a claim finds
--- it due. Stage 2 (isolated) is preserved. $1 JSON object of times by seq $2 now $3 actor $4 reason
+-- it due. Stage 2 (isolated) is preserved. $1 JSON object of times by seq $2 now $3 actor $4 reason $5 code
 WITH moved AS (
   UPDATE {schema}.delivery_state s SET available_at = j.due_at, stage = greatest(s.stage, 1)
   FROM (SELECT key::bigint AS seq, value::bigint AS due_at FROM json_each_text($1::text::json) OFFSET 0) AS j
   WHERE s.seq = j.seq AND s.disposition + 0 = 0
   RETURNING s.seq, s.generation, s.fence, s.available_at
 )
-INSERT INTO {schema}.transition (seq, at, kind, generation, fence, actor, reason, amount)
-SELECT seq, $2::bigint, 'rescheduled', generation, fence, $3::text, $4::text, available_at FROM moved
+INSERT INTO {schema}.transition (seq, at, kind, generation, fence, actor, reason, reason_code, amount)
+SELECT seq, $2::bigint, 'rescheduled', generation, fence, $3::text, $4::text, $5::text, available_at FROM moved
 
 -- name: reschedule (sqlite)
 UPDATE delivery_state SET available_at = j.due_at, stage = max(stage, 1)

@@ -68,8 +68,8 @@ VALUES ($1::bigint, $2::integer, $3::text, $4::text, $5::text, $6::text, $7::tex
         $11::bigint, $12::smallint, $13::bigint, $14::bigint)
 
 -- name: transition_insert
-INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, actor, reason)
-VALUES ($1::bigint, $2::bigint, $3::text, $4::integer, $5::bigint, $6::text, $7::text, $8::text)
+INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, actor, reason, reason_code)
+VALUES ($1::bigint, $2::bigint, $3::text, $4::integer, $5::bigint, $6::text, $7::text, $8::text, $9::text)
 
 -- name: transition_known (postgres)
 SELECT 1 FROM {schema}.transition

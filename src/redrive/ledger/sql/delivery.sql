@@ -147,7 +147,7 @@ ORDER BY generation
 
 -- name: transitions
 -- $1 seq
-SELECT transition, at, kind, generation, fence, category, actor, reason, amount FROM {schema}.transition
+SELECT transition, at, kind, generation, fence, category, actor, reason, amount, {transition_code} FROM {schema}.transition
 WHERE seq = $1::bigint
 ORDER BY transition
 

@@ -2,27 +2,27 @@
 
 -- name: destination_find
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM {schema}.destination
 WHERE destination_id = $1::text
 
 -- name: destination_find_named
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM {schema}.destination
 WHERE tenant = $1::text AND name = $2::text
 
 -- name: destination_list (sqlite)
 -- SQLite cannot use the index for "?1 IS NULL OR tenant = ?1". Any blob sorts after any text.
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM destination
 WHERE tenant BETWEEN coalesce(?1, '') AND coalesce(?1, x'00')
 ORDER BY tenant, name
 
 -- name: destination_list (postgres)
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM {schema}.destination
 WHERE $1::text IS NULL OR tenant = $1::text
 ORDER BY tenant COLLATE "C", name COLLATE "C"
@@ -52,21 +52,23 @@ WHERE destination_id = $1::text
 
 -- name: destination_enable
 UPDATE {schema}.destination SET enabled = $2::smallint, disabled_at = $3::bigint, disabled_why = $4::text,
-                                updated_at = $5::bigint
+                                updated_at = $5::bigint, disabled_code = $6::text, coded_why = $4::text
 WHERE destination_id = $1::text AND enabled <> $2::smallint
 
 -- name: destination_taken_over
 -- Convert an automatic disable to a manual one, or a customer's to an operator's.
--- $1 destination $2 reason $3 now $4 the reason of a customer's disable
-UPDATE {schema}.destination SET disabled_why = $2::text, updated_at = $3::bigint, probe_at = NULL, probe_seq = NULL
+-- $1 destination $2 reason $3 now $4 reason code
+UPDATE {schema}.destination
+SET disabled_why = $2::text, disabled_code = $4::text, coded_why = $2::text, updated_at = $3::bigint, probe_at = NULL,
+    probe_seq = NULL
 WHERE destination_id = $1::text AND enabled = 0
-  AND (probe_at IS NOT NULL OR (disabled_why = $4::text AND $2::text <> $4::text))
+  AND (probe_at IS NOT NULL OR ({destination_code} = 'customer' AND $4::text <> 'customer'))
 
 -- name: destination_gone
 -- Whether the audit log shows that a 410 response ever disabled the destination. $1 destination
 SELECT EXISTS (
     SELECT 1 FROM {schema}.audit
-    WHERE target = $1::text AND action = 'destination.disable' AND actor = 'redrive' AND reason = '410 Gone'
+    WHERE target = $1::text AND action = 'destination.disable' AND {audit_code} = 'gone'
 )
 
 -- name: hold_pending (postgres)
@@ -259,7 +261,7 @@ SELECT 1 FROM {schema}.destination WHERE destination_id = $1::text FOR UPDATE
 -- $1 destination $2 new name $3 reason $4 now $5 updated_at
 UPDATE {schema}.destination
 SET name = $2::text, enabled = 0, disabled_at = $4::bigint, disabled_why = $3::text, updated_at = $5::bigint,
-    probe_at = NULL, probe_seq = NULL
+    disabled_code = 'other', coded_why = $3::text, probe_at = NULL, probe_seq = NULL
 WHERE destination_id = $1::text
 
 -- name: removal_counts

@@ -5,7 +5,7 @@
 -- an endpoint, and its space-separated stored secrets as NUMBER:CIPHERTEXT.
 -- $1 JSON array of destination IDs
 SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
-       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
+       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at, {destination_code},
        (SELECT string_agg(s.filter, ' ') FROM {schema}.subscription s WHERE s.destination_id = d.destination_id),
        (SELECT sum(r.count)::bigint FROM {schema}.receiver_duplicate r WHERE r.destination = d.destination_id),
        (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination_id),
@@ -16,7 +16,7 @@ CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id 
 
 -- name: destination_records (sqlite)
 SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
-       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
+       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at, {destination_code},
        (SELECT group_concat(s.filter, ' ') FROM subscription s WHERE s.destination_id = d.destination_id),
        (SELECT r.count FROM receiver_duplicate r WHERE r.destination = d.destination_id),
        (SELECT 1 FROM managed_endpoint e WHERE e.destination_id = d.destination_id),
@@ -35,7 +35,7 @@ SELECT count(*), count(CASE WHEN enabled = 0 THEN 1 END) FROM {schema}.destinati
 -- name: destination_list_disabled
 -- The disabled destinations, which include the removed ones, as rows of destination_find.
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM {schema}.destination
 WHERE enabled = 0
 ORDER BY tenant COLLATE "C", name COLLATE "C"

@@ -127,12 +127,12 @@ ORDER BY s.seq
 
 -- name: endpoint_recoverable
 -- A page of an endpoint's open dead letters and future retries, as redelivery.RecoveryCandidate.
--- $1 destination $2 after seq $3 since $4 until $5 now $6 the reason that a recovery records $7 limit
+-- $1 destination $2 after seq $3 since $4 until $5 now $6 the reason code that a recovery records $7 limit
 SELECT d.seq, (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
        (SELECT s.available_at FROM {schema}.delivery_state s
         WHERE s.seq = d.seq AND s.disposition + 0 = 0
           AND (SELECT count(*) FROM {schema}.transition t
-               WHERE t.seq = d.seq AND t.generation = s.generation AND t.fence = s.fence AND t.reason = $6::text) > 0)
+               WHERE t.seq = d.seq AND t.generation = s.generation AND t.fence = s.fence AND {transition_code} = $6::text) > 0)
 FROM {schema}.delivery d
 WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
   AND d.first_queued_at >= $3::bigint AND d.first_queued_at < $4::bigint

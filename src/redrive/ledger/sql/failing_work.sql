@@ -87,7 +87,7 @@ SELECT route, share, flow FROM {schema}.delivery_state WHERE seq = $1::bigint
 
 -- name: slowing_lock_due
 -- Lock a queue's due first attempts and upcoming retries, least attempted and newest first. Postponed ones are
--- included only if they are overdue. $1 route $2 share $3 flow $4 reason $5 limit $6 now $7 margin
+-- included only if they are overdue. $1 route $2 share $3 flow $4 reason code $5 limit $6 now $7 margin
 SELECT seq, available_at, deadline_at FROM {schema}.delivery_state
 WHERE seq = ANY (ARRAY(
   SELECT s.seq FROM (
@@ -102,7 +102,7 @@ WHERE seq = ANY (ARRAY(
     AND s.deadline_at + 0 > $6::bigint + 2 * $7::bigint
     AND (s.available_at + 0 < $6::bigint - $7::bigint
          OR (SELECT count(*) FROM {schema}.transition t
-             WHERE t.seq = s.seq AND t.reason = $4::text AND t.amount = s.available_at) = 0)
+             WHERE t.seq = s.seq AND t.amount = s.available_at AND {transition_code} = $4::text) = 0)
   LIMIT $5::bigint))
   AND disposition + 0 = 0 AND hold + 0 = 0
 ORDER BY fence, seq DESC
@@ -110,13 +110,13 @@ FOR UPDATE SKIP LOCKED
 
 -- name: slowing_postponed
 -- A queue's postponed deliveries, and the time that their retry policy chose.
--- $1 route $2 share $3 flow $4 reason $5 limit $6 now
+-- $1 route $2 share $3 flow $4 reason code $5 limit $6 now
 SELECT s.seq, coalesce((SELECT a.next_at FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0)
 FROM {schema}.delivery_state s
 WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigint AND s.share = $2::bigint
   AND s.flow = $3::bigint AND s.available_at + 0 > $6::bigint
   AND (SELECT count(*) FROM {schema}.transition t
-       WHERE t.seq = s.seq AND t.reason = $4::text AND t.amount = s.available_at) > 0
+       WHERE t.seq = s.seq AND t.amount = s.available_at AND {transition_code} = $4::text) > 0
 LIMIT $5::bigint
 
 -- name: failing_work_since
@@ -125,7 +125,7 @@ SELECT tenant, handler FROM {schema}.failing_work WHERE destination = $1::text A
 
 -- name: outage_lock_retries
 -- Lock the jobs in backoff whose last attempt found their service unavailable. See lifecycle/outage_retries.py.
--- $1 route $2 shares $3 destination $4 reason $5 limit $6 now $7 1 if the service reports outcomes, which have no status
+-- $1 route $2 shares $3 destination $4 reason code $5 limit $6 now $7 1 if the service reports outcomes, which have no status
 SELECT s.seq FROM {schema}.delivery_state s
 WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigint
   AND s.share = ANY (ARRAY(SELECT j.value FROM unnest($2::text::bigint[]) AS j (value)))
@@ -135,6 +135,6 @@ WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigi
               ('dns', 'connect', 'tls', 'proxy', 'timeout_unsent', 'connection_lost', 'http_gateway')
               OR ($7::bigint = 1 AND (a.status <> 429 OR a.category = 'bad_response')))
        FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence)
-  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq AND t.reason = $4::text) = 0
+  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq AND {transition_code} = $4::text) = 0
 LIMIT $5::bigint
 FOR UPDATE SKIP LOCKED

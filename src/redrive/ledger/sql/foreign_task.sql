@@ -58,12 +58,12 @@ SELECT seq, category FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[
 -- name: task_further_failures (sqlite)
 SELECT seq, category FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND kind = 'task_failed'
 
--- name: task_import_notes (postgres)
--- The deliveries whose import entry matches a pattern. $1 seqs $2 LIKE pattern
-SELECT seq FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[]) AND kind = 'imported' AND reason LIKE $2::text
+-- name: task_chord_members (postgres)
+-- The deliveries that were imported as members of a Celery chord. $1 seqs
+SELECT seq FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[]) AND {transition_code} = 'chord_member'
 
--- name: task_import_notes (sqlite)
-SELECT seq FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND kind = 'imported' AND reason LIKE ?2
+-- name: task_chord_members (sqlite)
+SELECT seq FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND {transition_code} = 'chord_member'
 
 -- name: task_results (postgres)
 -- $1 JSON array of task keys

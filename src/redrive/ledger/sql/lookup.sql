@@ -16,7 +16,7 @@ SELECT tenant, event_type FROM {schema}.event WHERE event_id = $1::bytea
 -- name: destinations_named
 -- The destinations of all tenants with this name, as rows of destination_find.
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at
+       probe_at, probe_seq, announced_at, {destination_code}
 FROM {schema}.destination
 WHERE name = $1::text
 

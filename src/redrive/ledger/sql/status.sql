@@ -83,7 +83,7 @@ FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1
 
 -- name: destinations_disabled
 -- Disabled destinations and the reasons, without removed ones (see DestinationRow.removed). $1 limit
-SELECT destination_id, tenant, name, disabled_at, disabled_why
+SELECT destination_id, tenant, name, disabled_at, disabled_why, {destination_code}
 FROM {schema}.destination
 WHERE enabled = 0 AND replace(name, '~', '') = name
 ORDER BY name COLLATE "C", tenant COLLATE "C"

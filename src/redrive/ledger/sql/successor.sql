@@ -20,10 +20,10 @@ SELECT category FROM {schema}.transition WHERE seq = $1::bigint AND kind = 'corr
 
 -- name: successor_id
 -- The ID of the job that corrected or replaced a job. $1 delivery ID $2 tenant
-SELECT coalesce(category, substr(reason, length('replaced by ') + 1)) FROM {schema}.transition
+SELECT coalesce(category, substr({transition_code}, length('replaced:') + 1)) FROM {schema}.transition
 WHERE seq = (SELECT d.seq FROM {schema}.delivery d
              WHERE d.seq = (SELECT seq FROM {schema}.identity WHERE delivery_id = $1::bytea) AND d.tenant || '' = $2::text)
-  AND (kind = 'corrected' OR (kind = 'cancelled' AND reason LIKE 'replaced by dlv%'))
+  AND (kind = 'corrected' OR (kind = 'cancelled' AND {transition_code} LIKE 'replaced:%'))
 
 -- name: successor_seqs (postgres)
 -- The seq and ID of each known delivery, in the given order. $1 concatenated delivery IDs

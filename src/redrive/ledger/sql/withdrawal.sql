@@ -34,14 +34,14 @@ SELECT d.seq,
 FROM json_each(?1) j CROSS JOIN delivery d WHERE d.seq = j.value
 
 -- name: withdrawal_cancelled_events (postgres)
--- A halt's reason starts with its replay's ID. A worker that completes a requested cancellation records no actor.
--- $1 event seqs $2 destination $3 the reason that unsubscribing records
+-- A worker that completes a requested cancellation records no actor.
+-- $1 event seqs $2 destination
 SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)
 WHERE (SELECT count(*) FROM {schema}.delivery d
        WHERE d.event_seq = j.value AND d.destination || '' = $2::text
          AND (SELECT count(*) FROM {schema}.transition t
               WHERE t.seq = d.seq AND t.kind IN ('cancelled', 'cancel_requested') AND t.actor IS NOT NULL
-                AND t.reason <> $3::text AND t.reason NOT LIKE 'rdr_% is %: %') > 0) > 0
+                AND {transition_code} NOT IN ('unsubscribed', 'replay_stopped')) > 0) > 0
 
 -- name: withdrawal_cancelled_events (sqlite)
 SELECT j.value FROM json_each(?1) j
@@ -49,4 +49,4 @@ WHERE (SELECT count(*) FROM delivery d
        WHERE d.event_seq = j.value AND d.destination || '' = ?2
          AND (SELECT count(*) FROM transition t
               WHERE t.seq = d.seq AND t.kind IN ('cancelled', 'cancel_requested') AND t.actor IS NOT NULL
-                AND t.reason <> ?3 AND t.reason NOT LIKE 'rdr_% is %: %') > 0) > 0
+                AND {transition_code} NOT IN ('unsubscribed', 'replay_stopped')) > 0) > 0

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, to_text
@@ -19,7 +20,6 @@ from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
-from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import load
@@ -98,6 +98,7 @@ class UnusableDestination(NamedTuple):
     enabled: int
     disabled_at: int | None
     disabled_why: str | None
+    disabled_code: str
     probe_at: int | None
     is_endpoint: int
     secrets_expired_at: int | None
@@ -108,7 +109,7 @@ class UnusableDestination(NamedTuple):
 
     @property
     def is_disabled_by_customer(self) -> bool:
-        return not self.enabled and self.disabled_why == DISABLED_MANUALLY
+        return not self.enabled and self.disabled_code == ReasonCode.CUSTOMER
 
 
 class KeyQueue(NamedTuple):
@@ -321,7 +322,7 @@ def count_dead_letters(tx: Tx, tenant: str | None) -> tuple[Count, int | None, b
 
     Those of endpoints that customers disabled are left out.
     """
-    count, died_at, acknowledged = tx.rows(sql("backlog_dead_letters"), (tenant, DISABLED_MANUALLY, _MAX_COUNTED + 1))[
-        0
-    ]
+    count, died_at, acknowledged = tx.rows(
+        sql("backlog_dead_letters"), (tenant, ReasonCode.CUSTOMER.value, _MAX_COUNTED + 1)
+    )[0]
     return Count(min(count, _MAX_COUNTED), count > _MAX_COUNTED), died_at, acknowledged == count <= _MAX_COUNTED

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from typing import Final
 
-from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
@@ -61,7 +61,10 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         held=held,
         held_singly=held_by_operator,
         held_in_order=blocked,
-        disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (MAX_DISABLED,))),
+        disabled=tuple(
+            DisabledDestination(destination, tenant, name, at, why, code == ReasonCode.CUSTOMER)
+            for destination, tenant, name, at, why, code in tx.rows(sql("destinations_disabled"), (MAX_DISABLED,))
+        ),
         pauses=pauses.list_active(tx, now),
         dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (COUNT_CAP + 1,))[0][0]),
         workers=workers,

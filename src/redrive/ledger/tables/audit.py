@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from redrive.domain.actor import Actor
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import MAX_NAME, check_label, check_reason
 from redrive.ledger.record_base import Record
@@ -95,6 +96,7 @@ def append_audit(
     after: str | None = None,
     *,
     tenant: str | None = None,
+    code: ReasonCode | None = None,
 ) -> bytes:
     """Append an audit entry in the caller's write transaction and return its digest.
 
@@ -103,6 +105,7 @@ def append_audit(
     :class:`~redrive.errors.InvalidInput` for an unprintable actor, action or target, or an invalid reason.
 
     Erasing ``tenant`` redacts the entry. By default, it is inferred from the actor, the target or ``after``.
+    ``code`` is stored beside the reason, for the actions whose reason a decision reads.
     """
     check_label(actor, "actor")
     check_label(action, "action")
@@ -117,5 +120,6 @@ def append_audit(
     previous_digest: bytes = last_rows[0][0] if last_rows else GENESIS
     role, source = (actor.role.label, actor.source) if isinstance(actor, Actor) else (None, None)
     digest = audit_digest(previous_digest, now, actor, action, target, reason, before, after, role, source)
-    tx.run(sql("audit_insert"), (now, actor, action, target, reason, before, after, digest, role, source, tenant))
+    entry = (now, actor, action, target, reason, before, after, digest, role, source, tenant)
+    tx.run(sql("audit_insert"), (*entry, None if code is None else code.value))
     return digest

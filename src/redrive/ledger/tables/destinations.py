@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive._compat import lazy_names
+from redrive.domain.delivery import ReasonCode
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import Policy
 from redrive.domain.services import ServiceRules, read_service
@@ -43,6 +44,7 @@ class DestinationRow(NamedTuple):
     probe_seq: int | None = None
     """Seq of the current trial delivery."""
     announced_at: int | None = None
+    disabled_code: str = ReasonCode.OTHER
 
     @property
     def removed(self) -> bool:
@@ -167,9 +169,12 @@ def filters_of(tx: Tx, destination_id: str) -> list[str]:
     return [row[0] for row in tx.rows(sql("subscription_list"), (destination_id,))]
 
 
-def set_enabled(tx: Tx, destination_id: str, enabled: bool, now: int, why: str | None) -> bool:
+def set_enabled(
+    tx: Tx, destination_id: str, enabled: bool, now: int, why: str | None, code: ReasonCode = ReasonCode.OTHER
+) -> bool:
     """Enable or disable a destination. Return False if it was already in that state."""
-    if not tx.run(sql("destination_enable"), (destination_id, int(enabled), None if enabled else now, why, now)):
+    disabled_at, disabled_code = (None, None) if enabled else (now, code.value)
+    if not tx.run(sql("destination_enable"), (destination_id, int(enabled), disabled_at, why, now, disabled_code)):
         return False
     bump_revision(tx)
     return True

@@ -197,5 +197,5 @@ def save_results(tx: Tx, now: int, histories: Iterable[ForeignTask]) -> None:
 
 def chord_members(tx: Tx, seqs: Collection[int]) -> set[int]:
     """Return those of the deliveries that are members of a Celery chord."""
-    rows = tx.rows(sql("task_import_notes"), (int_array(tx, seqs), f"%{CHORD_NOTE}%")) if seqs else []
+    rows = tx.rows(sql("task_chord_members"), (int_array(tx, seqs),)) if seqs else []
     return {seq for (seq,) in rows}

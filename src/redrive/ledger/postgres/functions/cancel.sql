@@ -45,7 +45,7 @@ BEGIN
       CONTINUE;
     END IF;
     now_us := {schema}.clock_us();
-    {statement transition_insert(state.seq, now_us, kind, state.generation, state.fence, NULL, actor, cause)};
+    {statement transition_insert(state.seq, now_us, kind, state.generation, state.fence, NULL, actor, cause, 'other')};
   END LOOP;
   RETURN NEXT;
 END

@@ -107,12 +107,14 @@ BEGIN
   DECLARE
     new_id        constant bytea := decode(part ->> 'ids', 'hex');
     cancel_reason constant text := 'replaced by ' || {schema}.to_text('dlv', new_id);
+    cancel_code   constant text := 'replaced:' || {schema}.to_text('dlv', new_id);
     old_id        constant text := {schema}.to_text('dlv', job.delivery_id);
     replaced_at   bigint;
   BEGIN
     -- Cancel first, to make room under a queue depth limit.
     {statement cancel_waiting(job.seq)};
-    {statement transition_insert(job.seq, now_us, 'cancelled', 0, job.fence, NULL, part ->> 'producer', cancel_reason)};
+    {statement transition_insert(job.seq, now_us, 'cancelled', 0, job.fence, NULL, part ->> 'producer', cancel_reason,
+                                 cancel_code)};
     SELECT s.*, encode(job.delivery_id, 'hex') AS replaced, job.seq AS matched_seq INTO stored
     FROM {schema}.store_part_1(successor, payloads) s;
     PERFORM FROM ({statement batch_roles_pass(job.seq, stored.seq, new_id)}) passed;
@@ -192,9 +194,10 @@ CREATE OR REPLACE FUNCTION {schema}.retime_pending_1(job record, credited_end bi
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
   due_times constant json := json_build_object(job.seq, new_due);
+  move_code constant text := CASE merge_mode WHEN 'debounce' THEN 'debounced' ELSE 'other' END;
 BEGIN
   IF new_due <> job.due_at THEN
-    {statement reschedule(due_times, now_us, producer, merge_mode)};
+    {statement reschedule(due_times, now_us, producer, merge_mode, move_code)};
   END IF;
   IF credited_end <> job.deadline_at THEN
     {statement pending_job_note(job.seq, now_us, 'age_extended', NULL, NULL, credited_end - job.deadline_at, job.fence)};
