@@ -12,6 +12,7 @@ from tests.cleanup.model_tables import NOTES
 from tests.support.swept_support import HOLDS, Swept
 
 from redrive import Redrive, Retry, Snooze
+from redrive.cleanup.reports import stalls
 from redrive.cleanup.runs.hung_partitions import RunningPartitions, record_stall
 from redrive.domain.gates import Gate, GateKind
 from redrive.testing.clock import Clock
@@ -205,3 +206,26 @@ def test_only_a_hanging_partition_delays_its_own_tenants_next_one(swept: Swept) 
             record_stall(app.ledger, "notes")
             assert (starts("acme"), starts("globex")) == (False, True)
         assert starts("acme")
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True], ids=["held", "cancelled"])
+@pytest.mark.full_except("postgres-held", "sqlite-cancelled")
+def test_held_partitions_do_not_hide_a_stalled_one(
+    swept: Swept, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool
+) -> None:
+    monkeypatch.setattr(stalls, "_PAGE_SIZE", 8)
+    swept.make()
+    for note in range(21):
+        add_notes(swept, note, tenant=f"tenant-{note:02}")
+    clock = Clock()
+    with swept.app(clock, notes=NOTES) as app:
+        sweep = app.sweeps.run("notes")
+        *held, last = [tenant.delivery for tenant in app.sweeps.tenants(sweep.id)]
+        for delivery in held:
+            app.operations.pausing.hold(delivery, reason="audit")
+        if is_cancelled:
+            app.cancel(last, reason="mistake")
+        clock.advance("10m")
+        policy = app.cleanup_policies.known.configured["notes"]
+        with app.sweeps._targets.for_policy(policy).read_transaction() as db:
+            assert stalls.find_stalled_sweep(db, app.ledger, policy, 0) == (sweep.id if is_cancelled else None)

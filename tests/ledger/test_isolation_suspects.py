@@ -11,6 +11,7 @@ from tests.support.fair_support import LEASE, LONG_LIVED_POLICY, QueueHarness
 from tests.support.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, ROUTES, SHUTDOWN, ledger_location, opened
 
 from redrive.domain.delivery import Disposition, Lease, QueueStage
+from redrive.domain.gates import GateKind
 from redrive.domain.outcome import THROTTLED, Outcome
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
@@ -170,3 +171,14 @@ def test_delivery_awaiting_a_subprocess_retry_still_gets_one_after_being_put_on_
     assert queue.desk.hold("d1", False) == 1
     assert claim(queue) == []
     assert [lease.seq for lease in claim(queue, solo=True)] == [seq]
+
+
+def test_paused_suspects_do_not_hide_another_tenants_suspect(queue: QueueHarness) -> None:
+    paused_seqs, other_seqs = queue.add(300, tenant="paused"), queue.add(2, tenant="other")
+    queue.change_state([*paused_seqs, *other_seqs], stage=QueueStage.SOLO.value)
+    queue.pause(GateKind.TENANT, "paused")
+    assert [[lease.seq for lease in claim(queue, 1, solo=True)] for _ in range(3)] == [
+        *([seq] for seq in other_seqs),
+        [],
+    ]
+    queue.change_state([*paused_seqs, *other_seqs], stage=0)  # they have no lost attempt to explain the stage

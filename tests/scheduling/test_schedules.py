@@ -750,3 +750,44 @@ def test_retention_deletes_the_history_of_a_removed_schedule(harness: ScheduleHa
     harness.pass_time(500 * DAY)
     purge(harness.ledger, RetentionRules.parse({"delivered": "7d", "identity": "400d"}))
     assert harness.rows() == []
+
+
+@pytest.mark.promise("schedule-overlap")
+def test_next_scheduled_cleanup_waits_for_a_partition_that_is_older_than_the_polled_ones(
+    harness: ScheduleHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.ledger.tables.schedules._POLLED_PARTITIONS", 1)
+    original_deliver = harness.deliver
+    harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
+    hourly = build("notes", cron="0 * * * *", handler="sweep")
+    harness.tick(hourly)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    (run,) = harness.reserve(routes=SWEEPS)
+    for key in ("large", "small"):
+        harness.enqueue(key, handler="cleanup", destination="notes", policy=LONG_LIVED)
+    harness.end(run, OK)
+    large, small = harness.reserve(2, DAY, SWEEPS)
+    harness.end(small, OK)
+    harness.pass_time(HOUR)
+    harness.change("UPDATE @worker SET seen_at = ?", harness.now)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run"]
+    assert harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now)) is None
+    harness.end(large, OK)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run", "10:00 run"]
+
+
+def test_resume_catches_up_on_every_run_that_was_overdue_before_the_pause(
+    harness: ScheduleHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.scheduling.schedules.MAX_DUE_TIMES", 2)
+    hourly = build("report", cron="0 * * * *", handler="job", catch_up="all", overlap="allow")
+    schedules = Schedules(harness.ledger, {"report": hourly})
+    harness.tick(hourly)
+    harness.pass_time(3 * HOUR + MINUTE)
+    schedules.pause("report", reason="audit")
+    schedules.resume("report")
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run", "10:00 run", "11:00 run"]

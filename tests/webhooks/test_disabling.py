@@ -647,3 +647,21 @@ def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkey
         assert mentions(json.loads(notification.body)["reason"], "without a success", "since")
         events = history(app, Gate(GateKind.DESTINATION, destination.destination_id))
         assert (events[-1], events.count("disabled")) == ("disabled", 1)
+
+
+def test_destinations_that_cannot_be_announced_do_not_prevent_other_probes(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.webhooks.disabling.BATCH_SIZE", 1)
+    with app_with_receiver(url, lambda request, number: 410) as (app, receiver):
+        for name in ("a", "b"):
+            added = app.destinations.add(name, unsigned_settings(receiver, f"/{name}", event_types=("order.**",)))
+            app.destinations.disable_gone(added.destination_id, 3_600_000_000)
+        execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
+
+        def publish(*args: Any) -> None:
+            raise Crashed("before the event")
+
+        for _ in range(2):
+            AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
+        assert execute(url, "SELECT count(*) FROM {s}destination WHERE probe_at > 1") == [(2,)]

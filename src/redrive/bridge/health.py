@@ -186,7 +186,7 @@ def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) 
     handler = queue.consume
     if handler is None or not status.is_up:
         return status
-    routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
+    routes = {route for worker in fleet.list_workers(tx, now) for route in worker.routes}
     versions = [version for name, version in routes if name == handler]
     state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog, ordered=queue.consumes_in_order)
     if state == "paused":

@@ -2,12 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter
+
+if TYPE_CHECKING:
+    from redrive.ledger.tables.redrives import RedriveView
+
+_PAGE_SIZE: Final = 500
+
+
+def all_replays(session: CliSession) -> Iterator[RedriveView]:
+    """Yield every replay, newest first. A slow or halted replay can be older than any number of finished ones."""
+    plans = session.backend().plans
+    page = plans.list(limit=_PAGE_SIZE)
+    yield from page
+    while len(page) == _PAGE_SIZE:
+        page = plans.list(after=page[-1].id, limit=_PAGE_SIZE)
+        yield from page
 
 
 def warn_of_pending_replays(session: CliSession, filters: DeliveryFilter) -> None:
@@ -20,7 +38,7 @@ def warn_of_pending_replays(session: CliSession, filters: DeliveryFilter) -> Non
             values[f"accepted_{bound}"] = values.pop(bound)
     plans = session.backend().plans
     try:
-        if not any(view.state in (ReplayState.RELEASING, ReplayState.HALTED) for view in plans.list(limit=100)):
+        if not any(view.state in (ReplayState.RELEASING, ReplayState.HALTED) for view in all_replays(session)):
             return
         preview = plans.preview(Selection(DeadLetterFilter(**values), doubts_settled=True), actor=session.actor)
     except (Forbidden, InvalidInput, NotFound):  # a warning must not prevent the cancellation

@@ -28,7 +28,7 @@ from redrive.domain.units import DAY, HOUR
 from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gate_names import ScopeFormatter
-from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
 from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.redrives import RedriveView
@@ -39,13 +39,12 @@ MAX_EXAMINED: Final = 10_000
 """Number of most recent deliveries to examine."""
 _MAX_ATTEMPTS: Final = 100_000
 _MAX_WAITING: Final = 10_000
-_MAX_PLANS: Final = 100
 _EMPTY_PAYLOAD_HASHES: Final = frozenset(payload_hash("application/json", body) for body in (b"{}", b"null", b"[]"))
 """Hashes of empty payloads. Deliveries with these payloads are distinguished only by key."""
 
 
 def examine_ledger(ledger: Ledger) -> Diagnosis:
-    """Diagnose the newest deliveries, recent replay plans, and deliveries that no worker can handle."""
+    """Diagnose the newest deliveries, replay plans, and deliveries that no worker can handle."""
     estimate = ledger.estimate()
 
     def query(tx: Tx) -> Diagnosis:
@@ -211,7 +210,7 @@ def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
 
 def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find stalled replay plans that still have dead letters to replay."""
-    for view in redrives.list_replays(tx, limit=_MAX_PLANS):
+    for view in redrives.list_replays(tx, limit=ALL_ROWS):
         reason = _stuck_reason(view, now) if view.progress.remaining else None
         dead_count = tx.rows(sql("doctor_left"), (view.number,))[0][0] if reason else 0
         if reason is not None and dead_count:

@@ -114,6 +114,6 @@ def _workers(tx: Tx, now: int) -> dict[str, list[ListedWorker]]:
     """Return the live workers of each handler."""
     by_handler: dict[str, list[ListedWorker]] = {}
     for worker in fleet.list_workers(tx, now):
-        for handler in () if worker.stale else {handler for handler, _ in worker.routes}:
+        for handler in {handler for handler, _ in worker.routes}:
             by_handler.setdefault(handler, []).append(worker)
     return by_handler

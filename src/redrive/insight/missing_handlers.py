@@ -24,9 +24,7 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
 
     def query(tx: Tx) -> tuple[Backlogs, set[str], list[set[str]]]:
         workers = [
-            {name for name, _ in worker.routes if not _is_built_in(name)}
-            for worker in fleet.list_workers(tx, now)
-            if not worker.stale
+            {name for name, _ in worker.routes if not _is_built_in(name)} for worker in fleet.list_workers(tx, now)
         ]
         return Backlogs(tx, now), set(tenant_schedules.check_times(tx)), workers
 

@@ -274,7 +274,7 @@ class _Snapshot:
 
     def _summarize(self, failures: CurrentFailures, dead: int) -> SystemSummary:
         health = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=failures)
-        workers = [worker for worker in fleet.list_workers(self.tx, self.now) if not worker.stale]
+        workers = fleet.list_workers(self.tx, self.now)
         active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
         return SystemSummary(
             now_at=self.now,

@@ -66,7 +66,7 @@ def find_stuck_delivery(
 
 def handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:
     """Return the handlers that have waiting deliveries but no running worker, with the pool if that lacks one."""
-    served_routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
+    served_routes = {route for worker in fleet.list_workers(tx, now) for route in worker.routes}
     coverage, names = pools.Coverage(tx, now), []
     for _, handler, version, pool, _, _ in pools.waiting_routes(tx, now):
         if unserved_pool := coverage.unserved_pool(handler, version, pool):

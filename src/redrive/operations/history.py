@@ -55,13 +55,17 @@ class History:
                 gate_names.destination_labels(tx, tenants_of(actor)),
             )
             entries: list[TimelineEntry] = []
-            for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES)):
+            deliveries = tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES + 1))
+            for seq, delivery_id, destination in deliveries[:MAX_ENTRIES]:
                 delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
                 name = labels.get(destination, destination)
                 entries += (
                     TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
                     for entry in timeline.timeline(tx, seq, counted=is_unrestricted_actor(actor))
                 )
+            if len(deliveries) > MAX_ENTRIES:
+                text = f"showing the first {MAX_ENTRIES} deliveries; see: redrive delivery list --event-id {event_id}"
+                entries.append(TimelineEntry(max(entry.at for entry in entries), "cut", text, {"told": MAX_ENTRIES}))
             return sorted(entries, key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
@@ -72,12 +76,16 @@ class History:
 
         def query(tx: Tx) -> list[TimelineEntry]:
             gate = lookup.resolve_gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
+            changes = gates.history(tx, gate, MAX_ENTRIES + 1)
             gate_entries = [
                 TimelineEntry(
                     at, kind, f"{kind.replace('_', ' ')}: {reason}" + _until_suffix(until), {"reason": reason}
                 )
-                for at, until, kind, reason in gates.history(tx, gate, MAX_ENTRIES)
+                for at, until, kind, reason in changes[:MAX_ENTRIES]
             ]
+            if len(changes) > MAX_ENTRIES:
+                text = f"showing the latest {MAX_ENTRIES} circuit breaker and throttling changes"
+                gate_entries.insert(0, TimelineEntry(gate_entries[-1].at, "cut", text, {"told": MAX_ENTRIES}))
             return sorted([*_audit_entries(tx, gate.name, actor), *gate_entries], key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
@@ -143,7 +151,11 @@ class History:
 def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
     labels = gate_names.destination_labels(tx, tenants_of(actor))
-    for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MAX_ENTRIES).items):
+    page = search.search_audit(tx, AuditFilter(target=target), None, MAX_ENTRIES)
+    if page.next is not None:
+        text = f"showing the latest {MAX_ENTRIES} audit entries; see: redrive ledger audit list --target {target}"
+        yield TimelineEntry(page.items[-1].at, "cut", text, {"told": MAX_ENTRIES})
+    for entry in reversed(page.items):
         change = AuditChange.of(entry, labels)
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""

@@ -523,7 +523,7 @@ class Operations:
     def workers(self, *, actor: str = "library") -> Sequence[ListedWorker]:
         """List workers that have not shut down, newest first. Those without a recent heartbeat are marked silent."""
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: fleet.list_workers(tx, now))
+        return self._ledger.read_sync(lambda tx: fleet.list_workers(tx, now, include_stale=True))
 
     @operation(Role.VIEWER, "view payload versions", endpoint=get("/envelopes", "list_envelopes"))
     def envelopes(self, *, actor: str = "library") -> Envelopes:

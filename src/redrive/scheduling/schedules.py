@@ -31,6 +31,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import Record
+from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.schedule_timing import read_timing
@@ -389,7 +390,7 @@ class Schedules:
         """
         paused_at = state.paused_at or 0
         removed_until = None if state.live else schedules.last_undeclared_at(tx, state)
-        occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, MAX_DUE_TIMES))
+        occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, ALL_ROWS))
         due_times = [
             occurrence.due_at
             for occurrence in occurrences

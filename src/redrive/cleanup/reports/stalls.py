@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from itertools import islice
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
@@ -11,17 +11,29 @@ from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.reports.report import latest_complete
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import from_text
 from redrive.domain.units import SECOND
-from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gates import delivery_scopes
 from redrive.ledger.limits.pauses import paused_scopes
-from redrive.ledger.queries import timeline
-from redrive.ledger.tx import Tx
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tx import Tx, int_array
 
 _IDLE_US: Final = 90 * SECOND
-_MAX_EXAMINED: Final = 20
+_PAGE_SIZE: Final = 1000
+
+
+class _PartitionJob(NamedTuple):
+    handler: str
+    destination: str
+    tenant: str
+    disposition: int
+    hold: int
+    attempt: int
+    fence: int
+    available_at: int
 
 
 def find_stalled_sweep(db: sa.Connection, ledger: Ledger, policy: RetentionPolicy, since_at: int) -> str | None:
@@ -47,9 +59,13 @@ def find_stalled_sweep(db: sa.Connection, ledger: Ledger, policy: RetentionPolic
     partitions = db.execute(unfinished.order_by(columns.problem.is_(None), columns.number)).all()
 
     def is_stalled(tx: Tx) -> bool:
+        prefer_index_scans(tx)
         paused = paused_scopes(tx, now)
-        unpaused = (row for row in partitions if Gate(GateKind.TENANT, ledger_tenant(row.tenant)) not in paused)
-        return not all(_may_wait(tx, now, row.delivery, paused) for row in islice(unpaused, _MAX_EXAMINED))
+        unpaused = [
+            row.delivery for row in partitions if Gate(GateKind.TENANT, ledger_tenant(row.tenant)) not in paused
+        ]
+        pages = (unpaused[first : first + _PAGE_SIZE] for first in range(0, len(unpaused), _PAGE_SIZE))
+        return not all(_all_may_wait(tx, now, page, paused) for page in pages)
 
     return sweep.sweep if ledger.read_sync(is_stalled) else None
 
@@ -60,13 +76,17 @@ def _has_progressed(db: sa.Connection, sweep: Any, since_at: int) -> bool:
     return bool((sweep.admitted_at or sweep.began_at) > since_at or db.scalar(sa.select(has_finished | has_deleted)))
 
 
-def _may_wait(tx: Tx, now: int, delivery: str, paused: set[Gate]) -> bool:
-    """Return whether an operator has stopped a partition, or it is queued. Health reports judge the queue itself."""
-    try:
-        job = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery))
-    except NotFound:
-        return False
-    if job.hold == "operator" or not paused.isdisjoint(delivery_scopes(tx, job.handler, job.destination, job.tenant)):
+def _all_may_wait(tx: Tx, now: int, deliveries: Sequence[str], paused: set[Gate]) -> bool:
+    """Return whether each partition is stopped by an operator, or queued. Health reports judge the queue itself."""
+    raw_ids = b"".join(from_text("dlv", delivery) for delivery in deliveries)
+    seqs = int_array(tx, (seq for (seq,) in tx.rows(sql("identities_among"), (raw_ids,))))
+    jobs = list(map(_PartitionJob._make, tx.rows(sql("partition_jobs"), (seqs,))))
+    return len(jobs) == len(deliveries) and all(_may_wait(tx, now, job, paused) for job in jobs)
+
+
+def _may_wait(tx: Tx, now: int, job: _PartitionJob, paused: set[Gate]) -> bool:
+    scopes = delivery_scopes(tx, job.handler, job.destination, job.tenant)
+    if job.hold == HoldReason.OPERATOR or not paused.isdisjoint(scopes):
         return True
-    has_failed, is_untried = job.attempt > 0, not job.fence
-    return job.disposition == "waiting" and not has_failed and (is_untried or job.available_at <= now - _IDLE_US)
+    is_queued = job.disposition == Disposition.WAITING and not job.attempt
+    return is_queued and (not job.fence or job.available_at <= now - _IDLE_US)

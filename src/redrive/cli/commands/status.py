@@ -19,6 +19,7 @@ from redrive.cli.explain import (
 )
 from redrive.cli.health_output import blocker_rows, read_health, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
+from redrive.cli.pending_replays import all_replays
 from redrive.cli.session import CliSession
 from redrive.domain.handlers import CLEANUP
 from redrive.domain.internal import NO_OWNER
@@ -239,9 +240,7 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
-    if replays := [
-        replay for replay in session.backend().plans.list(limit=20) if not replay.standing(view.now_at).is_final
-    ]:
+    if replays := [replay for replay in all_replays(session) if not replay.standing(view.now_at).is_final]:
         from redrive.cli.commands.redrive_output import format_replay
 
         facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]

@@ -27,7 +27,7 @@ class FleetActivity:
     @cached_property
     def workers(self) -> list[ListedWorker]:
         """The live workers."""
-        return [worker for worker in fleet.list_workers(self._tx, self._now) if not worker.stale]
+        return list(fleet.list_workers(self._tx, self._now))
 
     @cached_property
     def running(self) -> list[BacklogGroup]:

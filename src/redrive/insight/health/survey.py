@@ -13,8 +13,9 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
+from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
 from redrive.insight.failures.snapshot import CurrentFailures
+from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.health import wording
 from redrive.insight.health.causes import (
     INCIDENT,
@@ -37,7 +38,7 @@ from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
 from redrive.ledger.maintenance.service_tables import mismatch_since
 from redrive.ledger.records import NONE, Count
-from redrive.ledger.statements import prefer_index_scans
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays, unsent
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -50,7 +51,7 @@ from redrive.ledger.tx import Tx
 MAX_BLOCKERS: Final = 1_000
 _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
-"""Number of unusable destinations, and of blocked ones, that are looked up beside the sample of a large backlog."""
+"""Number of unusable destinations that are looked up beside the sample of a large backlog."""
 _EVERYTHING: Final = Gate(GateKind.ALL)
 
 
@@ -154,7 +155,7 @@ class _Survey:
     def add_closed_scopes(self) -> None:
         """Add the pauses, circuit breakers and receivers' rate limiting behind which no due work was found."""
         blocked = read_blocks(self._tx, self._now, self._tenant) if any(group.is_due for group in self.groups) else {}
-        closed = [*self._finder.pauses, *(Gate(GateKind.DESTINATION, name) for name in sorted(blocked)[:_MAX_LOOKUPS])]
+        closed = [*self._finder.pauses, *(Gate(GateKind.DESTINATION, name) for name in sorted(blocked))]
         closed = [gate for gate in closed if _EVERYTHING in (self._within, gate) or gate == self._within]
         closed = [gate for gate in closed if gate in self._finder.pauses or gate.name not in self._finder.destinations]
         registered = destination_names(self._tx, [gate.name for gate in closed if gate.kind is GateKind.DESTINATION])
@@ -196,7 +197,7 @@ class _Survey:
 
     def add_failures(self, failures: CurrentFailures, *, for_alerts: bool) -> bool:
         """Add the dead letters and failing groups, and return whether the whole failed backlog was examined."""
-        report = failures.report(_MAX_FAILURE_GROUPS)
+        report = failures.report(MAX_GROUPS if for_alerts else _MAX_FAILURE_GROUPS)
         self._has_failures = bool(report.groups)
         groups = [group for group in report.groups if self._within in _scopes(group)]
         needs_waiting = False
@@ -211,7 +212,7 @@ class _Survey:
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
                 self._add_failing_jobs(group)
         self._add_failing_destinations(failures, groups, needs_waiting)
-        return report.complete
+        return report.complete and _lists_all_failing_jobs(report)
 
     def _add_failing_jobs(self, group: FailureGroup) -> None:
         subject, command = group.subject, group.recover_command
@@ -234,7 +235,7 @@ class _Survey:
         sizes = Counter[tuple[str, str, str]]()
         for group in self.groups:
             sizes[group.destination, group.tenant, group.handler] += group.size
-        for work, since_at in failing_work.list_slowed(self._tx, self._tenant, _MAX_LOOKUPS).items():
+        for work, since_at in failing_work.list_slowed(self._tx, self._tenant, ALL_ROWS).items():
             _, tenant, handler = work
             if sizes[work] or handler in partly_read:
                 scope, describe = CauseScope("tenant", tenant, tenant), partial(wording.slowed, handler, tenant)
@@ -317,7 +318,7 @@ class _Survey:
 
     def add_stuck_schedules(self) -> None:
         """Add the schedules that cannot publish their events, and so leave no delivery to find."""
-        stuck = tenant_schedules.list_stuck(self._tx, self._now, self._tenant, MAX_BLOCKERS)
+        stuck = tenant_schedules.list_stuck(self._tx, self._now, self._tenant, ALL_ROWS)
         for state in schedules.list_schedules(self._tx, self._now) if self._tenant is None else ():
             can_run = state.live and not state.busy and state.paused_at is None
             if state.handler == WEBHOOK and can_run and state.next_at < self._now - MAX_START_DELAY:
@@ -392,6 +393,16 @@ class _Survey:
 
 def _scopes(group: FailureGroup) -> tuple[Gate, ...]:
     return _EVERYTHING, group.gate, Gate(GateKind.HANDLER, group.handler or "")
+
+
+def _lists_all_failing_jobs(report: FailureReport) -> bool:
+    """Return whether a report omits no failing handler or tenant. Failing destinations are read separately."""
+    listed = Counter((group.kind, group.state) for group in report.groups)
+    return all(
+        listed[total.kind, total.state] == total.groups
+        for total in report.totals
+        if total.state is FailureState.FAILING and total.kind is not FailureKind.DESTINATION
+    )
 
 
 def _only_stops_sequences(group: FailureGroup) -> bool:

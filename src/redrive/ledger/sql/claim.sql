@@ -79,11 +79,11 @@ WHERE seq IN (SELECT s.seq FROM json_each(?1) c CROSS JOIN delivery_state s INDE
               LIMIT 500)
 
 -- name: fair_solo (sqlite)
--- Due deliveries that must run in an isolated process, oldest first. ?1 route ?2 now ?3 limit
+-- Due deliveries that must run in an isolated process, oldest first. ?1 route ?2 now ?3 limit ?4 offset
 SELECT json_group_array(seq) FROM (
   SELECT seq FROM delivery_state INDEXED BY delivery_state_solo
   WHERE disposition = 0 AND hold = 0 AND stage = 2 AND route = ?1 AND available_at <= ?2 AND deadline_at > ?2
-  ORDER BY available_at, seq LIMIT ?3
+  ORDER BY available_at, seq LIMIT ?3 OFFSET ?4
 )
 
 -- name: fair_shares (sqlite)

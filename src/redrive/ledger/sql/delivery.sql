@@ -133,6 +133,17 @@ CROSS JOIN LATERAL (SELECT seq FROM {schema}.identity WHERE delivery_id = substr
 WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
 SELECT i.seq FROM part CROSS JOIN identity i ON i.delivery_id = substr(?1, part.at, 16)
 
+-- name: partition_jobs (postgres)
+-- The given deliveries that still exist, as stalls._PartitionJob. $1 seqs
+SELECT d.handler, d.destination, d.tenant, s.disposition, s.hold, s.attempt, s.fence, s.available_at
+FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery WHERE seq = j.seq OFFSET 0) d
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state WHERE seq = j.seq OFFSET 0) s
+
+-- name: partition_jobs (sqlite)
+SELECT d.handler, d.destination, d.tenant, s.disposition, s.hold, s.attempt, s.fence, s.available_at
+FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value CROSS JOIN delivery_state s ON s.seq = j.value
+
 -- name: generations
 -- $1 seq
 SELECT generation, replay_id, parent, max_attempts, deadline_at, opened_at, policy_version FROM {schema}.generation

@@ -168,12 +168,13 @@ FROM f WHERE f.flow IS NOT NULL
 SELECT destination_id, probe_at FROM {schema}.destination WHERE enabled = 0 AND probe_at IS NOT NULL
 
 -- name: destinations_to_tell
--- Automatically disabled destinations that are not announced yet or are due for a trial delivery. $1 now $2 limit
+-- Automatically disabled destinations that are not announced yet or are due for a trial delivery.
+-- The order keeps those that cannot be announced from hiding the others. $1 now $2 limit
 SELECT destination_id, tenant, name, disabled_at, disabled_why, coalesce(announced_at, 0) = disabled_at, probe_at
 FROM {schema}.destination
 WHERE enabled = 0 AND probe_at IS NOT NULL
   AND (announced_at IS NULL OR announced_at <> disabled_at OR probe_at <= $1::bigint)
-ORDER BY destination_id LIMIT $2::bigint
+ORDER BY probe_at LIMIT $2::bigint
 
 -- name: destination_announced
 -- $1 destination $2 disabled_at

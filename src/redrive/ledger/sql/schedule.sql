@@ -3,9 +3,10 @@
 -- name: schedule_list
 -- Schedules by name, as schedules.Standing.
 -- $1 heartbeat cutoff for live $2 heartbeat cutoff for counts $3 schedule name, or null for all
+-- $4 partitions to examine, newest first
 --
--- A schedule is busy while its last run is unfinished or, if that run started a sweep, while any of the newest
--- partitions is. Partitions are matched by destination and by handler, since other jobs can share the destination. A
+-- A schedule is busy while its last run is unfinished or, if that run started a sweep, while any later
+-- partition is. Partitions are matched by destination and by handler, since other jobs can share the destination. A
 -- partition that is held, hangs, is retried after a failure, or waits under a tenant pause (gate kind 3), does not count
 -- because it would block the sweeps of all other tenants. Scalar subqueries force one lookup per row regardless of
 -- planner statistics.
@@ -22,9 +23,9 @@ SELECT s.name, s.timing, s.handler, s.worker,
                             ), true) THEN p.disposition END
                             FROM {schema}.delivery_state p WHERE p.seq = d.seq) AS disposition
              FROM {schema}.delivery d
-             WHERE (d.destination, d.seq) >= (r.destination, -1)
+             WHERE (d.destination, d.seq) >= (r.destination, r.seq)
                AND (d.destination, d.seq) <= (r.destination, 9223372036854775807)
-             ORDER BY d.destination DESC, d.seq DESC LIMIT 1000
+             ORDER BY d.destination DESC, d.seq DESC LIMIT $4::bigint
            ) AS newest WHERE newest.disposition <= 1
              AND (SELECT h.handler FROM {schema}.delivery h WHERE h.seq = newest.seq) IN ('cleanup', 'sweep')
              AND (newest.disposition = 1 OR NOT EXISTS (
@@ -57,8 +58,8 @@ GROUP BY w.routes
 SELECT routes FROM {schema}.worker WHERE worker = $1::integer
 
 -- name: schedule_worked
--- The latest heartbeat among the newest workers.
-SELECT max(w.seen_at) FROM (SELECT seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT 1000) AS w
+-- The latest heartbeat of any worker.
+SELECT max(seen_at) FROM {schema}.worker
 
 -- name: schedule_insert
 -- $1 name $2 timing $3 handler $4 worker $5 now $6 next due time

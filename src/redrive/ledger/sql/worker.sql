@@ -27,9 +27,9 @@ SELECT name FROM {schema}.worker WHERE worker = $1::integer
 UPDATE {schema}.worker SET seen_at = $2::bigint WHERE worker = $1::integer AND seen_at <= $3::bigint
 
 -- name: worker_there
--- The latest heartbeat or start of any recent worker, up to a cutoff. $1 cutoff
+-- The latest heartbeat or start of any worker, up to a cutoff. $1 cutoff
 SELECT max(CASE WHEN w.seen_at <= $1::bigint THEN w.seen_at WHEN w.started_at <= $1::bigint THEN w.started_at END)
-FROM (SELECT started_at, seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT 1000) AS w
+FROM {schema}.worker w
 
 -- name: maintenance_ran
 -- When a maintenance job last ran. $1 job

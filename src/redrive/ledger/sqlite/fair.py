@@ -32,6 +32,7 @@ UNLIMITED_SCAN_SIZE: Final = 512
 MAX_EXTRA_STEPS: Final = 512
 """Extra tenants and flows that one claim may examine. Round robin may use half, and the scan uses the rest."""
 MAX_WAKEUPS: Final = 1000
+_SOLO_PAGE_SIZE: Final = 256
 MAX_CURSORS: Final = 10_000
 
 Line = tuple[int, int]
@@ -206,7 +207,7 @@ class FairSelection:
         self.limits.routes, self.limits.is_solo = routes, True
         self._has_limits = self._read_queue_state(routes)[0]
         for route in routes:
-            for seq in self._query_json("fair_solo", (route, self._now, 256)):
+            for seq in self._solo_seqs(route):
                 if self._remaining <= 0 or self.limits.bar is not None:
                     break
                 # Treat the delivery as a queue of one, so that the usual limit checks apply.
@@ -501,6 +502,13 @@ class FairSelection:
                 flow.quota = 1
             self._load_due(line, new_flows)
             self._load_limits([flow for flow in new_flows if flow.seqs])
+
+    def _solo_seqs(self, route: int) -> Iterator[int]:
+        """Yield all of a route's due deliveries that need an isolated process, because the oldest may be blocked."""
+        offset = 0
+        while seqs := self._query_json("fair_solo", (route, self._now, _SOLO_PAGE_SIZE, offset)):
+            yield from seqs
+            offset += len(seqs)
 
     def _load_limits(self, flows: Sequence[_Flow]) -> None:
         """Set each queue's limits, tenant weight and blocked flag from those of its first due delivery."""

@@ -10,7 +10,7 @@ from typing import Any, Final
 from redrive.domain.identity import compute_route_id
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
-from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import duties, startable, throttled
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.tables import pools
@@ -21,7 +21,6 @@ DUE_CAP: Final = throttled.MAX_DUE
 ENVELOPE_CAP: Final = 10_000
 """Maximum number of waiting deliveries scanned per route. Also caps the held and leased totals."""
 _MAX_ROUTES: Final = 1000
-_MAX_WORKERS: Final = 1000
 SILENT_US: Final = 90_000_000
 """Time without a heartbeat after which a worker is marked silent: three intervals of at most 30 seconds."""
 LOST_WORKER_LISTED_US: Final = 86_400_000_000
@@ -121,7 +120,7 @@ def count_due(tx: Tx, now: int, *, recurring: bool = True) -> DueView:
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
     is_restricted = bool(throttled.free_capacities(tx, now))
-    params = (now, 0 if is_restricted else DUE_CAP + 1, _MAX_ROUTES)
+    params = (now, 0 if is_restricted else DUE_CAP + 1, ALL_ROWS)
     count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), params)[0]
     ready, blocked = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
     if is_restricted and oldest_due_at is not None:
@@ -168,10 +167,11 @@ def count_throttled(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, i
     return due_work.gated, due_work.opens_at
 
 
-def list_workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
-    """List workers, newest first. Workers that vanished without shutting down stay listed as stale for a day."""
+def list_workers(tx: Tx, now: int, *, include_stale: bool = False) -> tuple[ListedWorker, ...]:
+    """List the live workers, newest first. A worker that vanished without shutting down is stale for a day."""
     prefer_index_scans(tx)
     now = ledger_now(tx, now)
+    since = now - (LOST_WORKER_LISTED_US if include_stale else LIVE_US)
     return tuple(
         ListedWorker(
             name,
@@ -190,7 +190,7 @@ def list_workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             pools=pools.parse_worker_pools(selected),
         )
         for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, *slots, selected in (
-            tx.rows(sql("workers_list"), (now - LOST_WORKER_LISTED_US, _MAX_WORKERS))
+            tx.rows(sql("workers_list"), (since, ALL_ROWS))
         )
     )
 
@@ -205,7 +205,7 @@ def count_by_envelope(tx: Tx, now: int) -> Envelopes:
     prefer_index_scans(tx)
     now = ledger_now(tx, now)
     worker_versions: dict[Route, list[str]] = {}
-    for _, _, _, version, routes_json, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, _MAX_WORKERS)):
+    for _, _, _, version, routes_json, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, ALL_ROWS)):
         for route in _parse_routes(routes_json):
             worker_versions.setdefault(route, []).append(version)
     rows = tx.rows(sql("envelopes"), (ENVELOPE_CAP + 1, _MAX_ROUTES + 1))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.gates import Gate, GateKind
@@ -21,11 +21,8 @@ from redrive.domain.pools import (
     time_in_django_key,
 )
 from redrive.domain.ports import LIVE_US
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
-
-_MAX_ROUTES: Final = 10_000
-_MAX_WORKERS: Final = 1000
 
 
 class WaitingRoute(NamedTuple):
@@ -75,7 +72,7 @@ def has_undeclared_routes(tx: Tx) -> bool:
 def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
     """Return the routes of all pools that have waiting deliveries, except those whose deliveries are all held."""
     prefer_index_scans(tx, sort=False)
-    return list(map(WaitingRoute._make, tx.rows(sql("pool_waiting_routes"), (now, _MAX_ROUTES))))
+    return list(map(WaitingRoute._make, tx.rows(sql("pool_waiting_routes"), (now, ALL_ROWS))))
 
 
 def django_queue_routes(tx: Tx, scopes: Iterable[Gate]) -> list[WaitingRoute]:
@@ -127,7 +124,7 @@ class Coverage:
 
     def __init__(self, tx: Tx, now: int) -> None:
         self._workers = [
-            _WorkerSelection.parse(*row) for row in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
+            _WorkerSelection.parse(*row) for row in set(tx.rows(sql("worker_pools"), (now - LIVE_US, ALL_ROWS)))
         ]
 
     @property

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Container, Iterable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.domain.handlers import CLEANUP, SWEEP, WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.schedule import DueDecision
 from redrive.domain.units import HOUR
 from redrive.errors import InvalidInput
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ALL_ROWS, sql
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tx import Tx
+
+_POLLED_PARTITIONS: Final = 1000
 
 
 class ScheduleState(NamedTuple):
@@ -55,8 +57,16 @@ class Occurrence(NamedTuple):
 
 
 def list_schedules(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
-    """Return all schedules, or only the one called ``name``."""
-    return [ScheduleState(*row) for row in tx.rows(sql("schedule_list"), (now - LIVE_US, now - 2 * LIVE_US, name))]
+    """Return all schedules, or only the one called ``name``.
+
+    Workers poll the whole list, so there ``busy`` covers only a sweep's newest partitions until its next run is due.
+    """
+    params = (now - LIVE_US, now - 2 * LIVE_US, name, _POLLED_PARTITIONS if name is None else ALL_ROWS)
+    states = [ScheduleState(*row) for row in tx.rows(sql("schedule_list"), params)]
+    for index, state in enumerate(states if name is None else ()):
+        if state.handler == SWEEP and state.live and not state.busy and (state.requested or state.next_at <= now):
+            states[index] = next(iter(list_schedules(tx, now, state.name)), state)
+    return states
 
 
 def next_wakeup_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None:

@@ -327,36 +327,42 @@ CREATE OR REPLACE FUNCTION {schema}.select_solo_1(INOUT c {schema}.claim, of_rou
 LANGUAGE plpgsql AS $$
 DECLARE
   of_route bigint; seqs bigint[]; flows bigint[]; states int[]; limits text[]; opens bigint[];
-  tightest int; place tid;
+  tightest int; place tid; after_at bigint; after_seq bigint;
 BEGIN
   FOREACH of_route IN ARRAY of_routes LOOP
-    EXIT WHEN c.room <= 0;
-    SELECT array_agg(s.seq), array_agg(s.flow) INTO seqs, flows FROM (
-      SELECT s.seq, s.flow FROM {schema}.delivery_state s
-      WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.route = of_route AND s.available_at <= c.now_us
-      ORDER BY s.available_at, s.seq LIMIT 256) s;
-    CONTINUE WHEN seqs IS NULL;
-    IF c.gated THEN
-      SELECT g.states, g.limits, g.opens INTO states, limits, opens
-      FROM {schema}.gates_over_1(of_route, 0, seqs, flows, c.now_us, true) g;
-      c := {schema}.lock_limits_1(c, states, limits, opens);
-      PERFORM {schema}.join_waiters_1(c, of_route, 0, seqs, flows, states, limits);
-    END IF;
-    FOR i IN 1 .. cardinality(seqs) LOOP
-      EXIT WHEN c.room <= 0;
-      CONTINUE WHEN states[i] >= 2;
-      tightest := {schema}.tightest_1(limits[i], c.gates, c.gate_rooms);
-      IF c.gate_rooms[tightest] <= 0 THEN
-        c.exhausted := c.exhausted || c.gates[tightest];
-        CONTINUE;
+    after_at := -1;
+    after_seq := 0;
+    WHILE c.room > 0 LOOP   -- by pages, because the oldest may all be blocked
+      SELECT array_agg(s.seq), array_agg(s.flow), max(s.available_at) INTO seqs, flows, after_at FROM (
+        SELECT s.seq, s.flow, s.available_at FROM {schema}.delivery_state s
+        WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.route = of_route AND s.available_at <= c.now_us
+          AND (s.available_at, s.seq) > (after_at, after_seq)
+        ORDER BY s.available_at, s.seq LIMIT 256) s;
+      EXIT WHEN seqs IS NULL;
+      after_seq := seqs[cardinality(seqs)];
+      IF c.gated THEN
+        SELECT g.states, g.limits, g.opens INTO states, limits, opens
+        FROM {schema}.gates_over_1(of_route, 0, seqs, flows, c.now_us, true) g;
+        c := {schema}.lock_limits_1(c, states, limits, opens);
+        PERFORM {schema}.join_waiters_1(c, of_route, 0, seqs, flows, states, limits);
       END IF;
-      SELECT s.ctid INTO place FROM {schema}.delivery_state s
-      WHERE s.seq = seqs[i] AND s.disposition + 0 = 0 AND s.hold + 0 = 0 AND s.stage + 0 = 2
-        AND s.available_at <= c.now_us AND s.deadline_at > c.now_us
-      FOR UPDATE SKIP LOCKED;
-      IF FOUND THEN
-        c := {schema}.add_selected_1(c, ARRAY[place], seqs[i:i], limits[i]);
-      END IF;
+      FOR i IN 1 .. cardinality(seqs) LOOP
+        EXIT WHEN c.room <= 0;
+        CONTINUE WHEN states[i] >= 2;
+        tightest := {schema}.tightest_1(limits[i], c.gates, c.gate_rooms);
+        IF c.gate_rooms[tightest] <= 0 THEN
+          c.exhausted := c.exhausted || c.gates[tightest];
+          CONTINUE;
+        END IF;
+        SELECT s.ctid INTO place FROM {schema}.delivery_state s
+        WHERE s.seq = seqs[i] AND s.disposition + 0 = 0 AND s.hold + 0 = 0 AND s.stage + 0 = 2
+          AND s.available_at <= c.now_us AND s.deadline_at > c.now_us
+        FOR UPDATE SKIP LOCKED;
+        IF FOUND THEN
+          c := {schema}.add_selected_1(c, ARRAY[place], seqs[i:i], limits[i]);
+        END IF;
+      END LOOP;
+      EXIT WHEN cardinality(seqs) < 256;
     END LOOP;
   END LOOP;
 END
