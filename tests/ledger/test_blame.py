@@ -2,6 +2,8 @@
 
 import random
 from collections import Counter
+from functools import partial
+from itertools import pairwise
 
 import pytest
 from tests.support.cli_rig import run
@@ -9,7 +11,9 @@ from tests.support.fleet_support import execute
 from tests.support.tenant_traffic import FAULTS, tenant_traffic
 
 from redrive import DestinationSettings, Policy
+from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.lifecycle import slowing
+from redrive.ledger.lifecycle.reschedule import reschedule
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("narrowest-blame")]
 TENANTS = [f"t{number}" for number in range(60)]
@@ -210,6 +214,62 @@ def test_success_resumes_slowed_jobs_page_by_page_but_not_delayed_ones(traffic, 
     assert traffic.longest_wait_s(jobs) <= 45
     assert delayed not in {request.job for request in traffic.requests}
     assert execute(traffic.app.url, "SELECT * FROM {s}failing_work") == []
+
+
+def fail_once(traffic, jobs):
+    """Run until each job has failed, and let their retries succeed."""
+    traffic.recovers.update(jobs)
+    while not set(jobs) <= {request.job for request in traffic.requests}:
+        assert traffic.now_s < 600
+        traffic.run(1)
+
+
+@pytest.mark.full_except("sqlite-task-later", "postgres-http-later", "sqlite-http-together", "postgres-task-together")
+@pytest.mark.parametrize("arrival", ["together", "later"])
+@pytest.mark.parametrize("way", ["task", "http"])
+def test_job_that_fails_once_is_retried_before_its_tenants_failing_backlog(traffic, way, arrival):
+    traffic.way = way
+    break_tenants(traffic, ["acme"], count=120)
+    if arrival == "later":
+        traffic.run(10)
+    job = traffic.add(["acme"])
+    fail_once(traffic, job)
+    failed_at_s = traffic.now_s
+    traffic.run(70, step_s=5)
+    retries = [request.at_s for request in traffic.requests if request.job in job and request.succeeded]
+    assert retries
+    assert len([request for request in traffic.failures(failed_at_s) if request.at_s < retries[0]]) <= 6
+
+
+@pytest.mark.full_except("postgres")
+def test_first_retries_precede_repeated_failures_without_adding_load(traffic):
+    traffic.way, policy = "task", Policy(base="1s", cap="1s")
+    break_tenants(traffic, ["acme"], count=12, policy=policy)
+    traffic.run(10)
+    for _ in range(3):
+        traffic.add(["acme"], count=8, policy=policy)
+        traffic.run(3)
+    waiting = "SELECT attempt, available_at FROM {s}delivery_state WHERE disposition = 0 ORDER BY available_at"
+    attempts, due_times = zip(*execute(traffic.app.url, waiting), strict=True)
+    assert [count > 1 for count in attempts] == [False] * 24 + [True] * 12
+    assert min(later - earlier for earlier, later in pairwise(due_times)) >= 30 * SECOND
+    assert traffic.app.operations.verify().problems == ()
+
+
+@pytest.mark.full_except("sqlite")
+def test_slowed_jobs_resume_after_their_reason_is_reworded_but_not_a_users_with_that_reason(traffic, monkeypatch):
+    traffic.way = "task"
+    jobs = break_tenants(traffic, ["acme"], count=70)
+    traffic.run(5)
+    (delayed,) = traffic.add(["acme"], delay="2h")
+    ((seq,),) = execute(traffic.app.url, "SELECT max(seq) FROM {s}delivery")
+    due_times = {seq: traffic.clock() + HOUR}
+    traffic.app.ledger.transact_sync(partial(reschedule, due_times=due_times, actor="a", reason=slowing.SLOWING_REASON))
+    monkeypatch.setattr(slowing, "SLOWING_REASON", "reworded")
+    traffic.fix()
+    traffic.run(70, step_s=2)
+    assert {request.job for request in traffic.requests if request.succeeded} >= set(jobs)
+    assert delayed not in {request.job for request in traffic.requests}
 
 
 @pytest.mark.full_except("sqlite")

@@ -47,6 +47,8 @@ class TenantTraffic:
         self.app, self.clock, self._await = app, clock, runner.run
         self.way, self.fault, self.is_broken = "http", "error", lambda tenant, job_type: False
         self.requests, self.jobs, self.now_s = [], [], 0
+        self.recovers = set()
+        """The jobs whose retries succeed, although their tenant is broken."""
         self._routes, self._running, self._random, self._review_at_s = set(), [], random.Random(1), 0
         self._statistics, self._lanes = WorkerStatistics(), Lanes(app.worker_settings.retry_share)
         self._worker = self._await(app.ledger.register_worker("w", [("webhook", 1), ("jobs.a", 1)]))
@@ -101,8 +103,9 @@ class TenantTraffic:
             claim = self.app.ledger.claim(self._worker, sorted(self._routes), self._lanes.wants(free), 60 * SECOND)
             for lease in self._await(claim).leases:
                 is_broken = self.is_broken(lease.tenant, lease.handler.rpartition(".")[2])
-                outcome, duration_s = _ALL_FAULTS.get(self.fault, (self.fault, 0)) if is_broken else (DELIVERED, 0)
                 job = int(bytes(lease.payload).partition(b'"n":')[2].partition(b"}")[0])
+                is_broken = is_broken and not (job in self.recovers and lease.attempt > 1)
+                outcome, duration_s = _ALL_FAULTS.get(self.fault, (self.fault, 0)) if is_broken else (DELIVERED, 0)
                 self.requests.append(Request(self.now_s, lease.tenant, job, not is_broken))
                 completion = AttemptCompletion.of(lease, outcome, self._random.random(), 1000 + duration_s * SECOND)
                 self._running.append((self.now_s + duration_s, completion))

@@ -1,7 +1,8 @@
 """Slow a tenant's failing jobs of one type, and resume them after a success. See :mod:`redrive.domain.blame`.
 
 Slowing gives each job its own due time, one probe interval after the previous one. Claims therefore need no rule for
-it, every probe is another job, and the backlog finishes even if nothing resumes it.
+it, and the backlog finishes even if nothing resumes it. A job that has just failed for the first time is the most
+likely to succeed, so it goes to the front of that line. Jobs that have failed repeatedly go to its end.
 """
 
 from __future__ import annotations
@@ -31,14 +32,29 @@ _MAX_STREAKS: Final = 50
 _MARGIN_US: Final = MINUTE
 """How far ahead retries are postponed. A job that expires within twice this time is left alone."""
 _SAMPLED_TENANTS: Final = 20
+_REPEATED: Final = 2
+"""Number of failures from which a job waits behind all others."""
+
+
+class _Job(NamedTuple):
+    seq: int
+    due_at: int
+    deadline_at: int
+    failures: int
+
+    def longest_delay_us(self, now: int) -> int:
+        return (self.deadline_at - now) // 2
+
+    def may_start_at(self, now: int, at: int) -> bool:
+        """Return whether the job may be postponed to a time. Slowing never shortens its backoff."""
+        return self.due_at <= at <= now + self.longest_delay_us(now)
 
 
 class _Backlog(NamedTuple):
     tally: JobTally
     streak: Streak
     queue: tuple[int, ...]
-    jobs: Sequence[Sequence[int]]
-    """The seq, due time and deadline of each job."""
+    jobs: Sequence[_Job]
 
 
 def apply_results(tx: Tx, now: int, destination: str, jobs: Sequence[JobTally], rules: BreakerRules) -> Verdict:
@@ -101,23 +117,65 @@ def _lock_backlogs(tx: Tx, now: int, streaks: Streaks, to_slow: Sequence[JobTall
             jobs = tx.rows(sql("slowing_lock_due"), (*queue, ReasonCode.SLOWED.value, room, now, _MARGIN_US))
             if jobs and (len(jobs) >= min(SEVERAL, room) or streak.slowed_at is not None):
                 room -= len(jobs)
-                yield _Backlog(tally, streak, tuple(queue), jobs)
+                yield _Backlog(tally, streak, tuple(queue), list(map(_Job._make, jobs)))
 
 
 def _postpone(tx: Tx, now: int, backlog: _Backlog, interval_us: int) -> None:
     """Space out a backlog's jobs. Each keeps at least half of its remaining time."""
-    streak, due_times = backlog.streak, {}
-    for position, (seq, available_at, deadline_at) in enumerate(backlog.jobs):
-        due_at, longest_us = streak.last_due_at + interval_us, (deadline_at - now) // 2
+    streak = backlog.streak
+    due_times, remaining = _move_ahead(tx, now, backlog, interval_us)
+    for position, job in enumerate(remaining):
+        due_at, longest_us = streak.last_due_at + interval_us, job.longest_delay_us(now)
         if due_at > now + longest_us:
-            due_at = now + longest_us - longest_us // 2 * position // len(backlog.jobs)
-        elif due_at > available_at:
+            due_at = now + longest_us - longest_us // 2 * position // len(remaining)
+        elif due_at > job.due_at:
             streak.last_due_at = due_at
-        if due_at > available_at:
-            due_times[seq] = due_at
+        if due_at > job.due_at:
+            due_times[job.seq] = due_at
     if due_times:
         streak.slowed_at, streak.queues = streak.slowed_at or now, tuple(sorted({*streak.queues, backlog.queue}))
         reschedule(tx, now, due_times, actor=SYSTEM_ACTOR, reason=SLOWING_REASON, code=ReasonCode.SLOWED)
+
+
+def _move_ahead(tx: Tx, now: int, backlog: _Backlog, interval_us: int) -> tuple[dict[int, int], list[_Job]]:
+    """Give a backlog's most promising jobs the due times of postponed ones. Return those times, and the jobs left over.
+
+    The newest first failures go to the front, and shift only the next few jobs, so the cost does not grow with the
+    line. Any other job that has failed at most once takes the time of one that has failed repeatedly.
+    """
+    newest = [job for job in backlog.jobs if job.failures == 1][:SEVERAL]
+    others = [job for job in backlog.jobs if job.failures < _REPEATED and job not in newest]
+    repeaters = [job for job in backlog.jobs if job.failures >= _REPEATED]
+    front = []
+    if newest:
+        front = _lock_postponed(tx, backlog.streak, max(now, *(job.due_at for job in newest)), 0, len(newest) + SEVERAL)
+    line = {job.seq: job for job in front}
+    if count := len(newest) + len(others):
+        count += len(front) + _MARGIN_US // interval_us  # the earliest times may precede a job's backoff
+        line |= {job.seq: job for job in _lock_postponed(tx, backlog.streak, now, _REPEATED, count)}
+    due_times = {}
+    waiting, expiring = newest + others, []
+    for holder in sorted(line.values(), key=lambda job: job.due_at):
+        while waiting and holder.due_at > now + waiting[0].longest_delay_us(now):
+            expiring.append(waiting.pop(0))
+        if holder.failures < _REPEATED:
+            waiting.insert(sum(job in newest or job in front for job in waiting), holder)
+        job = next((job for job in waiting if job is holder or job.may_start_at(now, holder.due_at)), holder)
+        if job.failures < _REPEATED:
+            waiting.remove(job)
+        if job is not holder:
+            due_times[job.seq] = holder.due_at
+            if holder.failures >= _REPEATED:
+                repeaters.append(holder)
+    return due_times, expiring + waiting + repeaters
+
+
+def _lock_postponed(tx: Tx, streak: Streak, after: int, least_failures: int, count: int) -> list[_Job]:
+    """Lock a slowed streak's next ``count`` postponed jobs that have failed at least ``least_failures`` times."""
+    criteria = (ReasonCode.SLOWED.value, count, after, least_failures)
+    queues = streak.queues if streak.slowed_at is not None else ()
+    jobs = [_Job._make(row) for queue in queues for row in tx.rows(sql("slowing_lock_next"), (*queue, *criteria))]
+    return sorted(jobs, key=lambda job: job.due_at)[:count]
 
 
 def _resume(tx: Tx, now: int, streaks: Streaks) -> bool:

@@ -86,9 +86,11 @@ GROUP BY d.handler HAVING count(*) >= $4::bigint
 SELECT route, share, flow FROM {schema}.delivery_state WHERE seq = $1::bigint
 
 -- name: slowing_lock_due
--- Lock a queue's due first attempts and upcoming retries, least attempted and newest first. Postponed ones are
--- included only if they are overdue. $1 route $2 share $3 flow $4 reason code $5 limit $6 now $7 margin
-SELECT seq, available_at, deadline_at FROM {schema}.delivery_state
+-- Lock a queue's due first attempts and upcoming retries, as slowing._Job, least attempted and newest first. Postponed
+-- ones are included only if they are overdue. Deferrals count as failures, or a snoozing job would take every turn.
+-- $1 route $2 share $3 flow $4 reason code $5 limit $6 now $7 margin
+SELECT seq, available_at, deadline_at, deferrals + (SELECT count(*) FROM {schema}.attempt a WHERE a.seq = q.seq)
+FROM {schema}.delivery_state q
 WHERE seq = ANY (ARRAY(
   SELECT s.seq FROM (
     SELECT seq, fence, available_at, deadline_at FROM {schema}.delivery_state
@@ -106,6 +108,24 @@ WHERE seq = ANY (ARRAY(
   LIMIT $5::bigint))
   AND disposition + 0 = 0 AND hold + 0 = 0
 ORDER BY fence, seq DESC
+FOR UPDATE SKIP LOCKED
+
+-- name: slowing_lock_next
+-- Lock a queue's next postponed jobs, as slowing._Job. The inner LIMIT only makes the database sort before it reads
+-- any history. $1 route $2 share $3 flow $4 reason code $5 limit $6 due after $7 least number of failures
+SELECT seq, available_at, deadline_at, deferrals + (SELECT count(*) FROM {schema}.attempt a WHERE a.seq = q.seq)
+FROM {schema}.delivery_state q
+WHERE seq = ANY (ARRAY(
+  SELECT s.seq FROM (
+    SELECT seq, deferrals, available_at FROM {schema}.delivery_state
+    WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = $1::bigint AND share = $2::bigint AND flow = $3::bigint
+      AND hold + 0 = 0 AND available_at + 0 > $6::bigint AND fence + 0 >= $7::bigint
+    ORDER BY available_at + 0 LIMIT 2147483647) AS s
+  WHERE s.deferrals + (SELECT count(*) FROM {schema}.attempt a WHERE a.seq = s.seq) >= $7::bigint
+    AND (SELECT count(*) FROM {schema}.transition t
+         WHERE t.seq = s.seq AND t.amount = s.available_at AND {transition_code} = $4::text) > 0
+  LIMIT $5::bigint))
+  AND disposition + 0 = 0 AND hold + 0 = 0
 FOR UPDATE SKIP LOCKED
 
 -- name: slowing_postponed
