@@ -15,6 +15,8 @@ from unittest.mock import patch
 import psycopg
 import pytest
 import sqlalchemy as sa
+from flask import Flask
+from flask_sqlalchemy import SQLAlchemy
 from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy.ext.asyncio import create_async_engine
 from tests.support.engine_support import Receiver, loopback_policy
@@ -22,6 +24,7 @@ from tests.support.waiting import NEVER_S, until_async
 
 from redrive import DestinationSettings, JobSpec, Redrive, WorkerSettings
 from redrive.cli.solo import _load_application
+from redrive.contrib.flask import FlaskRedrive
 from redrive.errors import ConfigError, Conflict
 from redrive.ledger import opening
 from redrive.ledger.postgres.connect import PostgresUrl, url_sources
@@ -298,7 +301,7 @@ def test_isolated_process_connects_like_its_parent_or_not_at_all(app, monkeypatc
         sa.event.listen(engine, "do_connect", lambda dialect, record, args, kwargs: kwargs.update(sslmode="require"))
     app.bind(engine)
     app.worker_settings = WorkerSettings(solo_app="bound_shop:jobs")
-    startup_message = json.loads(build_launch(app, None, 1).hello)
+    startup_message = json.loads(build_launch(app, None, 1).hello)  # as from a release that names no databases
 
     url_sources.clear()
     child.bind(engine_for(PSYCOPG.replace(":1/", ":2/")))
@@ -309,6 +312,65 @@ def test_isolated_process_connects_like_its_parent_or_not_at_all(app, monkeypatc
             _load_application(startup_message)
     else:
         assert connection_parameters(_load_application(startup_message))["port"] == "1"
+
+
+def load_child(parent, child, monkeypatch, **module_globals):
+    parent.worker_settings = WorkerSettings(solo_app="bound_shop:jobs")
+    launch = build_launch(parent, None, 1)
+    assert "hunter" not in repr([launch.command(3), launch.environment])
+    monkeypatch.setitem(sys.modules, "bound_shop", SimpleNamespace(jobs=child, **module_globals))
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    with patch.dict(os.environ, launch.environment):
+        return _load_application(json.loads(launch.hello))
+
+
+@pytest.mark.parametrize(
+    ("parent_url", "child_url", "connect_args", "matches"),
+    [
+        (PSYCOPG.replace("app@", "a:hunter1@"), PSYCOPG.replace("app@", "b:hunter2@"), {}, True),
+        (PSYCOPG, ASYNCPG, {}, True),
+        ("sqlite:///shop.db", "sqlite:///link/./shop.db", {}, True),
+        ("sqlite:///shop.db", "sqlite:///development.db", {}, False),
+        (PSYCOPG.replace("app@", "a:hunter1@"), PSYCOPG.replace("app@", "a:hunter2@") + "_development", {}, False),
+        (PSYCOPG, PSYCOPG.replace(":1/", ":2/"), {}, False),
+        (PSYCOPG, PSYCOPG, {"dbname": "development"}, False),
+    ],
+)
+@pytest.mark.parametrize("is_bound", [True, False], ids=["bound", "global_engine"])
+def test_child_needs_its_parents_application_database(
+    app, tmp_path, monkeypatch, parent_url, child_url, connect_args, matches, is_bound
+):
+    (tmp_path / "link").symlink_to(tmp_path)
+    app.bind(engine_for(parent_url))
+    child, engine = Redrive(), engine_for(child_url, connect_args=connect_args)
+    if is_bound:
+        child.bind(engine)
+    if matches:
+        assert load_child(app, child, monkeypatch, engine=engine).url == app.place
+    else:
+        with pytest.raises(ConfigError) as raised:
+            load_child(app, child, monkeypatch, engine=engine)
+        assert raised.value.param == "app"
+        assert "hunter" not in str(raised.value)
+
+
+def test_child_with_a_separate_ledger_needs_its_parents_flask_database(app, tmp_path, monkeypatch):
+    def with_flask(jobs, name):
+        site = Flask(__name__, instance_path=str(tmp_path))
+        site.config["SQLALCHEMY_DATABASE_URI"] = f"sqlite:///{name}.db"
+        SQLAlchemy(site)
+        FlaskRedrive(jobs, bind=False).init_app(site)
+        return jobs
+
+    monkeypatch.setattr("redrive.contrib.flask.extension.set_default_program", lambda program: None)
+    load_child(with_flask(app, "shop"), with_flask(Redrive(), "shop"), monkeypatch)
+    with pytest.raises(ConfigError, match=r"development\.db"):
+        load_child(app, with_flask(Redrive(), "development"), monkeypatch)
+
+
+def test_unbound_child_may_name_its_parents_database_as_its_ledger(app, monkeypatch):
+    app.bind(engine_for("sqlite:///shop.db"))
+    assert load_child(app, Redrive("sqlite:///shop.db"), monkeypatch).url == app.place
 
 
 FACTORY = """

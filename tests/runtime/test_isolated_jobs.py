@@ -166,7 +166,10 @@ def test_worker_refuses_isolated_handlers_if_a_subprocess_cannot_import_the_appl
     assert raised.value.param == "isolate"
 
 
-def test_job_uses_no_attempt_when_the_subprocess_meant_to_run_it_fails_to_start(tmp_path: Path) -> None:
+def test_job_uses_no_attempt_when_the_subprocess_meant_to_run_it_fails_to_start(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.domain.decide.OWN_FAULTS_PER_ATTEMPT", 1)
     with Redrive(f"sqlite:///{tmp_path}/ledger.db", worker=WorkerSettings(solo_app="missing:app")) as app:
         app.init()
         app.handler("job", isolate=True)(print)

@@ -35,7 +35,7 @@ from redrive.worker.settings import WorkerSettings
 pytestmark = pytest.mark.slow
 
 TASKS = """
-import asyncio, os, signal
+import asyncio, ctypes, os, signal
 from redrive import Policy, Redrive
 from redrive.worker.settings import WorkerSettings
 
@@ -46,6 +46,7 @@ async def job(context, payload):
     with open({log!r}, "a") as log:
         log.write(f"{{payload['n']}} {{os.getpid()}} {{context.attempt}}\\n")
     await asyncio.sleep(payload.get("s", 0.1))
+    ctypes.PyDLL(None).sleep(payload.get("gil_s", 0))
     if payload.get("poison"):
         os.kill(os.getpid(), signal.SIGKILL)
 
@@ -160,6 +161,20 @@ def test_poison_job_does_not_kill_the_embedding_process_again(shop: Shop) -> Non
         assert {process for _, process, _ in shop.calls() if process != script.pid}
     assert shop.ended() == {("delivered", 2): 5, ("dead", 3): 1}
     assert script.pid not in {process for n, process, _ in shop.calls() if n == 3}
+
+
+@pytest.mark.critical
+@pytest.mark.alone
+def test_isolated_retry_keeps_its_lease_while_it_holds_the_gil(shop: Shop) -> None:
+    shop.enqueue([{"n": 0, "gil_s": 3}])
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker()) as worker:  # not a burst run, which stops reaping while it waits for a child
+        until(lambda: any(disposition in ("delivered", "dead") for disposition, _ in shop.ended()))
+        worker.terminate()
+        assert worker.wait(DEADLINE_S) == 0
+    assert execute(shop.url, "SELECT number FROM {s}attempt WHERE category = 'worker_lost'") == [(1,)]
+    assert shop.ended() == {("delivered", 2): 1}
+    assert len(shop.calls()) == 1
 
 
 SCRIPT = """

@@ -9,6 +9,7 @@ import resource
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -17,8 +18,10 @@ from tests.support.services.threads import no_new_threads
 from tests.support.waiting import until
 from tests.support.worker_time import freeze_monotonic
 
+from redrive.domain.ports import RenewalResult
 from redrive.errors import ConfigError
 from redrive.runtime import isolation
+from redrive.runtime.child_leases import keep_child_leases
 from redrive.runtime.isolation import MAX_START_FAILURES, IsolatedProcessPool, locate_app
 from redrive.worker.exclusive import MIN_BACKOFF_S, IdleBarrier
 
@@ -258,6 +261,25 @@ def test_child_processes_shut_down_with_their_worker_and_are_killed_after_a_time
     assert children.started == 1, "none is started any more"
     children.close(60.0)
     assert stubborn_child.process.returncode == -9
+
+
+def test_unresponsive_child_keeps_its_lease_during_a_drain_until_the_limit(rig: Rig) -> None:
+    script = HEAD + "begin(); work(); os.read(fd, 1); os.write(fd, b'[7, [[1, 2, 3]]]\\n'); time.sleep(600)"
+    extensions = []
+
+    def extend(*arguments: object) -> RenewalResult:
+        extensions.append(arguments)
+        return RenewalResult(set())
+
+    keep_leases = partial(keep_child_leases, extend=extend, lease_s=0.06, limit_s=0.06)
+    children = IsolatedProcessPool(lambda fd: [sys.executable, "-S", "-c", script, str(fd)], 1, keep_leases=keep_leases)
+    rig.made.append(children)
+    assert children.scale_to_demand()
+    rig.working(children)
+    children.drain(600.0)
+    rig.ended(children)
+    assert extensions == [(7, [(1, 2, 3)], 60_000)] * 3
+    assert children._children[0].process.returncode == -9
 
 
 # --- where a child finds the application

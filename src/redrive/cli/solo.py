@@ -19,6 +19,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.runtime.isolation import mark_as_child
+from redrive.runtime.parent_check import check_parent
 from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
@@ -63,7 +64,7 @@ def _read_startup_message(fd: int) -> dict[str, Any] | None:
 
 
 def _load_application(startup_message: dict[str, Any]) -> Any:
-    """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if a handler is missing."""
+    """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if it is not the same."""
     from redrive.app import Redrive
 
     sys.path[:] = startup_message["path"]
@@ -75,6 +76,7 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
     import_path = f"{startup_message['module'] or startup_message['file']}:{startup_message['name']}"
     if not isinstance(app, Redrive):
         raise ConfigError(f"{import_path} is a {type(app).__name__}, not a Redrive", param="solo_app")
+    check_parent(app, adopts_ledger=True)
     for name, versions in startup_message["routes"]:
         job = app.job_handlers.get(name)
         if job is None or not job.envelope_versions.issuperset(versions):

@@ -22,6 +22,18 @@ def sqlite_url(path: Path) -> str:
     return f"sqlite:///{quote(str(path.absolute()))}"
 
 
+def sqlite_location(name: str) -> str:
+    """Return the real path of a SQLite database, for comparison between processes."""
+    file = sqlite_file(name)
+    return ":memory:" if file.name in ("", ":memory:") or "mode=memory" in name else os.path.realpath(file)
+
+
+def server_location(parameters: Mapping[str, object]) -> str:
+    """Return the connection parameters that select a database, for comparison between processes. None is a secret."""
+    names = ("service", "unix_socket", "host", "hostaddr", "port", "dbname")
+    return " ".join(f"{name}={parameters[name]}" for name in names if parameters.get(name)) or "the driver's default"
+
+
 def libpq_parameters(arguments: Mapping[str, object], session_settings: Mapping[str, str]) -> dict[str, str]:
     """Return the ``connect()`` arguments that psycopg passes to libpq, with ``session_settings`` as startup options."""
     parameters = {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import ssl
+import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -11,7 +12,14 @@ from urllib.parse import parse_qsl
 
 from sqlalchemy import Engine, QueuePool, StaticPool
 
-from redrive.config.database_urls import libpq_parameters, libpq_url, sqlite_file, sqlite_url
+from redrive.config.database_urls import (
+    libpq_parameters,
+    libpq_url,
+    server_location,
+    sqlite_file,
+    sqlite_location,
+    sqlite_url,
+)
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 
@@ -78,6 +86,26 @@ def read_engine(engine: object, configured_url: str, ledger_parameters: Mapping[
     opening.check_url(url)
     source = partial(_current_url, engine, overrides, url)
     return EngineDatabase(url, source, _max_connections(engine) or _UNPOOLED_CONNECTIONS)
+
+
+def is_engine(value: object) -> bool:
+    """Return whether ``value`` is a sync or async engine, without evaluating a lazy proxy."""
+    async_engine = getattr(sys.modules.get("sqlalchemy.ext.asyncio"), "AsyncEngine", Engine)
+    return issubclass(type(value), (Engine, async_engine))
+
+
+def locate_database(engine: Any) -> str:
+    """Return the location of any sync or async engine's database, without credentials."""
+    engine = getattr(engine, "sync_engine", engine)
+    url = engine.url
+    try:
+        positional, arguments = _connect_arguments(engine)
+    except ConfigError:
+        positional, arguments = [], {}
+    if engine.name == "sqlite":
+        return sqlite_location(str((positional[0] if positional else url.database) or ""))
+    database = arguments.get("database", url.database)
+    return server_location({"host": url.host, "port": url.port, "dbname": database, **arguments})
 
 
 def _cannot_follow(reason: str, hint: str = _UNBOUND_HINT) -> ConfigError:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import sys
+import threading
 import time
 from importlib import import_module
 from types import FrameType
 from typing import Any
 
 from redrive.process.greenlets import is_patched, unpatched
+
+_local = threading.local()
 
 
 class ThreadHandle:
@@ -20,6 +23,14 @@ class ThreadHandle:
         self._greenlet: Any = import_module("gevent").getcurrent() if is_patched() else None
         has_clock = self._greenlet is None and hasattr(time, "pthread_getcpuclockid")
         self._cpu_clock = time.pthread_getcpuclockid(self.ident) if has_clock else None
+
+    @staticmethod
+    def current() -> ThreadHandle:
+        """Return the calling thread's handle, which is created once."""
+        handle: ThreadHandle | None = getattr(_local, "handle", None)
+        if handle is None:
+            handle = _local.handle = ThreadHandle()
+        return handle
 
     def frames(self) -> list[FrameType]:
         """Return the thread's current frames, outermost first."""

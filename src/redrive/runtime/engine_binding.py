@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
+from redrive.runtime.parent_check import BOUND_DATABASE
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.settings import WorkerSettings
 
@@ -54,6 +55,7 @@ class EngineBinding(HandlerRegistry):
     """The part of :class:`~redrive.app.Redrive` that follows a SQLAlchemy engine."""
 
     _bound_engine: Engine | AsyncEngine | None = None
+    _flask_app: object
     _is_ledger_unspecified = False
     _max_connections: int | None = None
     _pending_url: str | None = None
@@ -110,6 +112,19 @@ class EngineBinding(HandlerRegistry):
         """Whether the ledger's URL may lack credentials or TLS settings that the engine adds to each connection."""
         engine = self._bound_engine
         return engine is not None and opening.is_postgres(self.url) and bool(engine.dialect.dispatch.do_connect)
+
+    def _database_locations(self) -> dict[str, str]:
+        """Return the application's own databases, which a child process must share, by their names in messages."""
+        engines: dict[str, object] = {} if self._bound_engine is None else {BOUND_DATABASE: self._bound_engine}
+        db = getattr(self._flask_app, "extensions", {}).get("sqlalchemy")
+        # The public ``db.engines`` needs a context, whose end would run the application's teardown functions.
+        if (engine := getattr(db, "_app_engines", {}).get(self._flask_app, {}).get(None)) is not None:
+            engines["Flask-SQLAlchemy database"] = engine
+        if not engines:
+            return {}
+        from redrive.config.sqlalchemy_engine import locate_database
+
+        return {name: locate_database(engine) for name, engine in engines.items()}
 
     def _apply_pending_binding(self) -> None:
         """Follow an engine that was bound inside a sandbox, which has now restored the previous URL."""

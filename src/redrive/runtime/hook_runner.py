@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import decimal
 import inspect
 import logging
 import math
@@ -61,6 +62,7 @@ class HookRunner:
     @contextlib.asynccontextmanager
     async def _calling_hooks(self, stop: asyncio.Event) -> AsyncIterator[None]:
         if self._hooks.start:
+            decimal.getcontext()  # create it here, so that a start hook can change the context that jobs copy
             await run_unless_stopped(stop, self._start())
         stopped = asyncio.create_task(stop.wait())
         # The first call to _time_left() starts the shutdown deadline, which must count from the stop request.
@@ -71,7 +73,8 @@ class HookRunner:
         finally:
             stopped.cancel()
             for hook in reversed(self._hooks.stop):
-                await _call_hook("worker stop", hook, timeout_s=self._time_left())
+                with decimal.localcontext():
+                    await _call_hook("worker stop", hook, timeout_s=self._time_left())
             scopes.close()
 
     async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
@@ -125,7 +128,8 @@ class HookRunner:
         while True:
             if dead_letter := await self._read_dead_letter(await self._queue.get()):
                 for hook in self._hooks.dead_letter:
-                    await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)
+                    with decimal.localcontext():
+                        await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)
             self._pending -= 1
             self._hooks_ran = True
             self._queue.task_done()

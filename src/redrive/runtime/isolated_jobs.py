@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, ExceptionText, Outcome, OutcomeKind
+from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import Handler, LeaseGuard
 from redrive.errors import ConfigError
 from redrive.logs import IS_SUPERSEDED
@@ -22,6 +22,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
 from redrive.runtime.isolation import IDLE_TIMEOUT_S, IMPORTABLE_APP_HINT, START_TIMEOUT_S, build_launch, locate_app
 from redrive.runtime.job_process import JobProcess
+from redrive.runtime.supervisor import FATAL_EXIT_CODES
 from redrive.worker.context import CANCEL_CHECK_S, Context
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
@@ -39,6 +40,8 @@ CANCEL_GRACE_S: Final = 1.0
 """Seconds that a cancelled job gets to stop by itself before its process is killed."""
 _CANCELLED: Final = replace(_CRASHED, error="Cancelled", message="the job was cancelled, and its process was killed")
 """The job may have had an effect. The ledger ends it as cancelled because of the cancellation request."""
+_REFUSED: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+"""Never counts as an attempt, because the job must wait until someone corrects the worker's configuration."""
 _SUPERSEDED: Final = {IS_SUPERSEDED: True}
 _log = logging.getLogger("redrive.jobs")
 
@@ -67,6 +70,10 @@ async def isolated_handlers(
         yield {name: _IsolatedHandler(job, pool) for name, job in jobs.items()}
     finally:
         await pool.close()
+
+
+class _StartRefused(ChildProcessError):
+    """A child has rejected its configuration, and has printed the reason."""
 
 
 class _Pool:
@@ -99,7 +106,10 @@ class _Pool:
             self.stop(process)
             raise ChildProcessError(f"it did not load the application within {START_TIMEOUT_S:g} s") from None
         except ConnectionError:
-            raise ChildProcessError(f"it exited with {await self.stop(process, _EXIT_S)}") from None
+            reason = f"it exited with {await self.stop(process, _EXIT_S)}"
+            if process.exit_status in FATAL_EXIT_CODES:
+                raise _StartRefused(f"{reason}; the job waits until you correct the error that it printed") from None
+            raise ChildProcessError(reason) from None
         except BaseException:
             self.stop(process)
             raise
@@ -157,7 +167,7 @@ class _IsolatedHandler:
             process = reused or await self._pool.start(guard.worker_name)
         except OSError as exc:
             _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
-            return OWN_FAULT
+            return _REFUSED if isinstance(exc, _StartRefused) else OWN_FAULT
         with contextlib.ExitStack() as release_if_unused:
             release_if_unused.callback(self._pool.release, process)
             # A pause may have begun, or the lease expired, while the process was starting.

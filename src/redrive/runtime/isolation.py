@@ -21,11 +21,17 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
+from redrive.process.threads import start_thread
 from redrive.runtime import main_guard
+from redrive.runtime.child_leases import REPORT_VARIABLE, keep_child_leases
+from redrive.runtime.parent_check import child_environment
+from redrive.runtime.probe_reports import longest_handler_s
+from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -51,6 +57,7 @@ _log = logging.getLogger("redrive.worker")
 _child = threading.Event()
 Command = Callable[[int], Sequence[str]]
 """A function that builds a child's command line from the file descriptor that connects it to the parent."""
+KeepLeases = Callable[[subprocess.Popen[bytes], socket.socket], None]
 
 
 class ChildLaunch(NamedTuple):
@@ -68,7 +75,14 @@ _own_launch: ChildLaunch | None = None
 class _IsolatedChild:
     """A child process and its monitor thread, which calls ``told`` on each state change."""
 
-    def __init__(self, process: subprocess.Popen[bytes], sock: socket.socket, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        process: subprocess.Popen[bytes],
+        sock: socket.socket,
+        on_change: Callable[[], None],
+        keep_leases: KeepLeases | None,
+    ) -> None:
+        self._keep_leases = keep_leases
         self.process = process
         self.socket = sock
         self.started = time.monotonic()
@@ -88,6 +102,10 @@ class _IsolatedChild:
             self._on_change()
             self.has_worked = self.socket.recv(1) == WORKED
             self._on_change()
+        if self.has_worked and self._keep_leases is not None:
+            # This needs its own thread, because a ledger that does not respond must not delay a shutdown.
+            with contextlib.suppress(RuntimeError):
+                start_thread(partial(self._keep_leases, self.process, self.socket), "redrive-solo-leases")
         status = self.process.wait()
         self.has_worked = self.has_worked or (self.is_ready and status != 0)
         self.has_exited = True
@@ -96,14 +114,15 @@ class _IsolatedChild:
     def release(self) -> None:
         """Shut down the socket, which makes the child drain and exit as if the parent had died."""
         with contextlib.suppress(OSError):
-            self.socket.shutdown(socket.SHUT_RDWR)
+            # Keep reading the reports of a child that has work, so that its leases are kept during the drain.
+            self.socket.shutdown(socket.SHUT_WR if self.has_worked else socket.SHUT_RDWR)
 
 
 class IsolatedProcessPool:
     """A pool of up to ``most`` isolated processes, started on demand. They exit when idle or with the parent.
 
     ``hello`` is the first message to each child, and ``environment`` adds to its environment variables. ``told`` is
-    called, from any thread, when a child changes state.
+    called, from any thread, when a child changes state. ``keep_leases`` runs in a thread for each child that has work.
     """
 
     def __init__(
@@ -114,7 +133,9 @@ class IsolatedProcessPool:
         environment: Mapping[str, str] | None = None,
         hello: bytes = b"",
         told: Callable[[], None] = lambda: None,
+        keep_leases: KeepLeases | None = None,
     ) -> None:
+        self._keep_leases = keep_leases
         self._command = command
         self._max_children = most
         self._environment = dict(environment or {})
@@ -197,7 +218,7 @@ class IsolatedProcessPool:
         if self._start_failures == MAX_START_FAILURES:
             _log.error(
                 "cannot start isolated processes (%s): this worker will run deliveries that need isolation itself, "
-                "one at a time. To let a child process find the application, %s",
+                "one at a time. See the child's error above. If it cannot find the application, %s",
                 reason,
                 IMPORTABLE_APP_HINT,
             )
@@ -224,7 +245,7 @@ class IsolatedProcessPool:
             )
             cleanup.callback(process.wait)
             cleanup.callback(process.kill)
-            child = _IsolatedChild(process, parent_socket, self._on_change)
+            child = _IsolatedChild(process, parent_socket, self._on_change, self._keep_leases)
             cleanup.pop_all()
         with contextlib.suppress(OSError):
             parent_socket.sendall(self._hello)
@@ -304,8 +325,15 @@ def create_pool(
     max_children = app.worker_settings.children
     if max_children == 0 or (launch := build_launch(app, command, idle_s)) is None:
         return None
+    keep_leases = partial(
+        keep_child_leases,
+        extend=lambda worker, leases, lease_us: app.ledger.extend_sync(worker, leases, lease_us),
+        lease_s=app.worker_settings.lease_s,
+        limit_s=max(longest_handler_s(app), DEFAULT_BLOCK_LIMIT_S),
+    )
+    environment = {**launch.environment, REPORT_VARIABLE: "1"}
     return IsolatedProcessPool(
-        launch.command, max_children, environment=launch.environment, hello=launch.hello, told=told
+        launch.command, max_children, environment=environment, hello=launch.hello, told=told, keep_leases=keep_leases
     )
 
 
@@ -315,10 +343,11 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
     Use ``command`` if given. A process that is itself a child reuses its own command. Otherwise the child is sent a
     handshake that names the application (``solo_app``, or found by search) and the modules of its handlers and hooks.
     """
+    environment = child_environment(app)
     if command is not None:
-        return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
+        return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], environment)
     if _own_launch is not None and _child.is_set():
-        return _own_launch
+        return _own_launch._replace(environment=environment)
     settings = app.worker_settings
     jobs = app.job_handlers.values()
     hooks = app.hooks.registered
@@ -354,7 +383,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
     }
     return ChildLaunch(
         lambda fd: [sys.executable, "-P", "-m", "redrive.cli.solo", str(fd)],
-        environment={"PYTHONPATH": os.pathsep.join(path)},
+        environment={**environment, "PYTHONPATH": os.pathsep.join(path)},
         hello=json.dumps(handshake).encode() + b"\n",
     )
 

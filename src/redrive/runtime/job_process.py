@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import decimal
 import multiprocessing
 import os
 import signal
@@ -105,6 +106,11 @@ class JobProcess:
         """Whether the child is still running."""
         return self._child.poll() is None
 
+    @property
+    def exit_status(self) -> int | None:
+        """The child's exit status, or None while it runs."""
+        return self._child.poll()
+
     def stop(self, grace_s: float = 0.0) -> str:
         """Give the child ``grace_s`` seconds to exit, kill it and its descendants, and describe its exit. Blocks."""
         with contextlib.suppress(OSError):
@@ -136,8 +142,11 @@ class _ForkedProcess:
     """A forked child, with the methods of ``Popen`` that :class:`JobProcess` uses."""
 
     def __init__(self, run: Callable[[], Coroutine[None, None, None]], group: int) -> None:
+        decimal_context = decimal.getcontext()
+
         def main() -> None:
             os.setpgid(0, group)
+            decimal.setcontext(decimal_context)
             asyncio.run(run())
             children.exit_child()
 
@@ -198,6 +207,7 @@ async def serve(
 async def _run_attempt(app: Application, job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel) -> None:
     job.timeout_s, job.enforces_timeouts = None, False  # the worker enforces it
     logs.set_log_context(lease)
+    scopes.copy_decimal_context()
     outcome = await job.execute(lease, guard)
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()  # this process may be killed during its next job

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
+import select
+import threading
 from typing import Any
 
-from redrive.domain.ports import ClaimResult, Mechanism
+from redrive.domain.delivery import LeaseKey, lease_key
+from redrive.domain.ports import ClaimResult, Mechanism, RenewalResult
 from redrive.runtime import isolation
+from redrive.runtime.child_leases import REPORT_VARIABLE
+from redrive.worker.registration import SyncExtend
 
 
 class ReportingMechanism:
-    """Wraps the queue backend in an isolated child process, to notify the parent when it first claims a delivery."""
+    """Wraps the queue backend in an isolated child process, to tell the parent which leases it holds."""
 
     def __init__(self, inner: Mechanism, solo: int) -> None:
         """Wrap an isolated child's source of deliveries. ``solo`` is the file descriptor of the parent's socket."""
@@ -19,17 +25,41 @@ class ReportingMechanism:
         self.hint, self.wait = inner.hint, inner.wait
         self._parent_fd = solo
         self._reported = False
+        self._reports_leases = os.environ.pop(REPORT_VARIABLE, None) is not None
+        self._lock = threading.Lock()
+        self._claimed: list[LeaseKey] = []
+        """The leases of the latest claim, which a heartbeat in progress may not know yet."""
+        self._extended: list[LeaseKey] = []
 
-    async def receive(self, *arguments: Any, **options: Any) -> ClaimResult:
-        """Claim deliveries, and notify the parent process the first time that a claim returns any."""
-        claimed = await self._inner.receive(*arguments, **options)
+    async def receive(self, worker: int, *arguments: Any, **options: Any) -> ClaimResult:
+        """Claim deliveries, and report them to the parent before any can start."""
+        claimed = await self._inner.receive(worker, *arguments, **options)
         if claimed.leases and not self._reported:
             self._reported = True
             notify_parent(self._parent_fd, isolation.WORKED)
+        if claimed.leases:
+            self._claimed = list(map(lease_key, claimed.leases))
+            self._report_leases(worker)
         return claimed
 
+    def extend(self, sync_extend: SyncExtend, worker: int, leases: list[LeaseKey], lease_us: int) -> RenewalResult:
+        """Send a heartbeat with ``sync_extend``, and report it to the parent."""
+        self._extended = leases
+        if self._claimed:
+            self._report_leases(worker)
+        return sync_extend(worker, leases, lease_us)
 
-def notify_parent(parent_fd: int, status_byte: bytes) -> None:
-    """Send a status byte to the parent worker, ignoring errors if it has exited."""
+    def _report_leases(self, worker: int) -> None:
+        """Send a report, unless that would block because the parent itself has stopped reading."""
+        poll = select.poll()
+        poll.register(self._parent_fd, select.POLLOUT)
+        with self._lock:
+            if self._reports_leases and poll.poll(0):
+                newest_keys = {key[0]: key for key in (*self._extended, *self._claimed)}
+                notify_parent(self._parent_fd, json.dumps([worker, list(newest_keys.values())]).encode() + b"\n")
+
+
+def notify_parent(parent_fd: int, message: bytes) -> None:
+    """Send a status byte or a report to the parent worker, ignoring errors if it has exited."""
     with contextlib.suppress(OSError):
-        os.write(parent_fd, status_byte)
+        os.write(parent_fd, message)

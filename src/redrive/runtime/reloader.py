@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import subprocess
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Final
@@ -21,21 +21,25 @@ Command = Callable[[int], Sequence[str]]
 class _ReloadableWorker:
     """A worker that drains when its pipe closes, which also happens if this process is killed."""
 
-    def __init__(self, command: Command) -> None:
+    def __init__(self, command: Command, environment: Mapping[str, str]) -> None:
         """Start a worker process that inherits a pipe's read end. Closing ``self.pipe`` shuts it down gracefully."""
         reader, writer = os.pipe()
         self.pipe = os.fdopen(writer, "wb")
         try:
             # Use a new session, so that Ctrl-C reaches only this process.
-            self.process = subprocess.Popen(command(reader), pass_fds=(reader,), start_new_session=True)  # noqa: S603
+            self.process = subprocess.Popen(  # noqa: S603
+                command(reader), pass_fds=(reader,), env={**os.environ, **environment}, start_new_session=True
+            )
         finally:
             os.close(reader)
 
 
-def run_with_reload(command: Command, config: str | None, report: Callable[[str], None]) -> int:
+def run_with_reload(
+    command: Command, config: str | None, report: Callable[[str], None], environment: Mapping[str, str] | None = None
+) -> int:
     """Run a worker until SIGTERM or SIGINT, draining and replacing it after each change. Return the exit status.
 
-    ``command`` and ``report`` are as for the supervisor. ``config`` is a configuration file to watch as well.
+    ``command``, ``report`` and ``environment`` are as for the supervisor. ``config`` is another file to watch.
     """
     with (
         stop_signals() as signals,
@@ -43,7 +47,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
     ):
         next(changes)  # start watching before the worker reads any file
         report(f"watching {Path.cwd()} for changes")
-        child: _ReloadableWorker | None = _ReloadableWorker(command)
+        child: _ReloadableWorker | None = _ReloadableWorker(command, environment or {})
         is_outdated = False
         for changed in changes:
             if changed and not signals.received:
@@ -63,7 +67,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
             if signals.received:
                 break
             if is_outdated:
-                child, is_outdated = _ReloadableWorker(command), False
+                child, is_outdated = _ReloadableWorker(command, environment or {}), False
     return EXIT_INTERRUPTED if signals.is_forced else 0
 
 

@@ -225,6 +225,7 @@ async def _work(
             app,
             source.mechanism,
             handlers,
+            sync_extend=app.ledger.extend_sync,
             settings=settings,
             dormant=source.is_dormant,
             on_solo=children.on_demand,
@@ -266,11 +267,13 @@ async def _work_in_child(
     settings, pools, source = replace(app.worker_settings, slots=1, threads=None), pool_routes(app), DatabaseWorker(app)
     wake, siblings = _from_any_thread(lambda: worker.wake()), Siblings.inherited()
     recycler = create_recycler(settings, app.job_handlers, siblings, wake, solo=True)
+    mechanism = ReportingMechanism(source.mechanism, parent_fd)
     async with open_handlers(app, 0, None) as handlers:
         worker = _create_worker(
             app,
-            ReportingMechanism(source.mechanism, parent_fd),
+            mechanism,
             handlers,
+            sync_extend=partial(mechanism.extend, app.ledger.extend_sync),
             settings=settings,
             solo=True,
             more=partial(hooks.has_more, lambda: duties.has_more()),
@@ -297,7 +300,6 @@ def _create_worker(
         handlers.by_name,
         name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
         random=app.random,
-        sync_extend=ledger.extend_sync,
         sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
         grants=[job.grant for job in app.job_handlers.values()],
         solo=solo,

@@ -17,7 +17,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -69,7 +69,8 @@ class Supervisor:
     ``command(fd)`` returns a child's command line. ``fd`` is a pipe that closes when the supervisor exits, which the
     child passes to :func:`stop_with_parent`. Children are restarted with exponential backoff up to
     :data:`MAX_RESTART_DELAY_S`, unless none is running and none can be spawned. With ``until_idle``, a child that exits
-    with status 0 is not restarted. ``report`` receives status messages. Children inherit ``pass_fds``.
+    with status 0 is not restarted. ``report`` receives status messages. Children inherit ``pass_fds``, and
+    ``environment`` adds to their environment variables.
     """
 
     def __init__(
@@ -83,7 +84,9 @@ class Supervisor:
         first_pause_s: float = MIN_RESTART_DELAY_S,
         linger_s: float = KILL_GRACE_S,
         pass_fds: Sequence[int] = (),
+        environment: Mapping[str, str] | None = None,
     ) -> None:
+        self._environment = environment or {}
         self._command = command
         self._pass_fds = pass_fds
         self._children = [_SupervisedWorker(number + 1) for number in range(count)]
@@ -214,7 +217,7 @@ class Supervisor:
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
                     list(self._command(parent_fd)),
                     pass_fds=(parent_fd, notice_fd, *shared_fds),
-                    env={**environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
+                    env={**environment, **self._environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
                     start_new_session=True,
                 )
             except OSError as exc:  # out of processes, or a deploy is replacing the executable

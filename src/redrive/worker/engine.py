@@ -296,7 +296,12 @@ class Worker:
             try:
                 if self._hang_ledger is not None and self._slots.stuck.jobs:
                     hang_monitor = HangMonitor(
-                        self._hang_ledger, self._slots, lambda: self.number, self._on_interrupted, self._on_blocked
+                        self._hang_ledger,
+                        self._slots,
+                        lambda: self.number,
+                        self._on_interrupted,
+                        self._on_blocked,
+                        self._settings.lease_s,
                     )
                 await asyncio.wait({self._claim_task})
             finally:

@@ -31,6 +31,7 @@ from redrive.ledger.tables.stuck import record_samples
 from redrive.process.thread_handle import ThreadHandle
 from redrive.process.threads import JobCall, start_thread
 from redrive.worker.failures import FailureStreak
+from redrive.worker.gil_watch import watch_gil
 from redrive.worker.interruption import Interrupter
 from redrive.worker.live_stack import StackSample, calls_by_guard, runs_on_loop, sample_attempt
 from redrive.worker.slot import RunningAttempt
@@ -98,7 +99,8 @@ class HangMonitor:
 
     ``worker`` returns the worker's ID. ``on_interrupted`` is called in the event loop once slots have been freed.
     ``on_blocked`` is called in the monitor's thread at each tick while an attempt blocks the loop. Without it, the loop
-    serves only one attempt, which may block it.
+    serves only one attempt, which may block it. ``lease_s`` decides how long a call may hold the GIL before it is
+    logged.
     """
 
     def __init__(
@@ -108,7 +110,9 @@ class HangMonitor:
         worker: Callable[[], int],
         on_interrupted: Callable[[], None],
         on_blocked: Callable[[], None] | None = None,
+        lease_s: float = math.inf,
     ) -> None:
+        self._lease_s = lease_s
         self._on_blocked = on_blocked
         self._ledger = ledger
         self._slots = slots
@@ -133,7 +137,11 @@ class HangMonitor:
 
     def _run(self) -> None:
         failures = FailureStreak("checking for hung handlers", lambda: 0.5, logging.WARNING)
-        while not self._stopping.wait(TICK_S):
+        while True:
+            with watch_gil(self._slots, TICK_S, self._lease_s):
+                self._stopping.wait(TICK_S)
+            if self._stopping.is_set():
+                return
             try:
                 self.run_once()
             except Exception as exc:

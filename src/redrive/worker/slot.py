@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from redrive.domain.delivery import Lease, lease_key
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
+from redrive.process.thread_handle import ThreadHandle
 from redrive.worker.heartbeat import lease_clock
 from redrive.worker.live_stack import StackSample
 
@@ -17,7 +18,9 @@ class RunningAttempt(LeaseGuard):
     """A lease that occupies a slot, and the progress of its attempt. Several attempts may share a ``lock``."""
 
     __slots__ = (
+        "_cpu_start_s",
         "_lock",
+        "_thread",
         "_withdrawn",
         "dropped",
         "interrupted",
@@ -62,6 +65,8 @@ class RunningAttempt(LeaseGuard):
         self.progress_reports = 0
         self.sample_child: Callable[[], StackSample | None] | None = None
         """Samples the stack of an attempt that runs in a child process."""
+        self._thread: ThreadHandle | None = None
+        self._cpu_start_s = 0.0
         self._lock = lock or threading.Lock()
         self._withdrawn = False
         """Whether the worker has prevented the attempt from starting."""
@@ -72,6 +77,16 @@ class RunningAttempt(LeaseGuard):
             if self._withdrawn:
                 raise Withdrawn
             self.started = True
+        thread = ThreadHandle.current()
+        self._cpu_start_s, self._thread = thread.cpu_s(), thread
+
+    def cpu_s(self) -> float:
+        """Return the CPU seconds that the attempt's thread has used since :meth:`start` or :meth:`reset_cpu`."""
+        return 0.0 if self._thread is None else self._thread.cpu_s() - self._cpu_start_s
+
+    def reset_cpu(self) -> None:
+        """Make :meth:`cpu_s` count from now."""
+        self._cpu_start_s += self.cpu_s()
 
     def withdraw(self) -> bool:
         """Prevent the attempt from starting. Return False if it has already started or been withdrawn.

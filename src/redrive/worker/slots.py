@@ -6,7 +6,7 @@ import asyncio
 import logging
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -27,6 +27,7 @@ from redrive.domain.ports import Handler, WorkLedger
 from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
 from redrive.process.threads import to_daemon_thread
+from redrive.worker import scopes
 from redrive.worker.blocks import Account, BlockedDestinations
 from redrive.worker.failure_log import receipt_for
 from redrive.worker.outcomes import HANDLER_FAILED, error_name
@@ -35,6 +36,7 @@ from redrive.worker.stuck import StuckAttempts, running_s
 from redrive.worker.tally import WorkerStatistics
 from redrive.worker.webhook_slots import WebhookSlots
 
+LONG_ATTEMPT_S: Final = 1.0
 _CLOSED_IN_HANDLER: Final = Flag.CLOSED_IN_HANDLER.value
 _log = logging.getLogger("redrive.worker")
 
@@ -92,6 +94,8 @@ class Slots:
         """The attempts that are still running after their timeout."""
         self.abandoned: list[RunningAttempt] = []
         """The attempts that outlasted the drain."""
+        self.long_ended: deque[tuple[RunningAttempt, float]] = deque(maxlen=count)
+        """The latest jobs that ran for ``LONG_ATTEMPT_S`` or more, with their durations. One may have held the GIL."""
         self.freed = asyncio.Event()
         self._low_water_reached = asyncio.Event()
         self._low_water_mark = 0
@@ -260,6 +264,8 @@ class Slots:
                 self.webhooks.remove(entry.lease)
         elif self._http_job_count and is_http_job(entry.lease.handler) and entry.key in self.running:
             self._http_job_count -= 1
+        if duration_s >= LONG_ATTEMPT_S and entry.lease.handler in self.stuck.jobs:
+            self.long_ended.append((entry, duration_s))
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
@@ -277,6 +283,7 @@ class Slots:
         """
         lease = entry.lease
         logs.set_log_context(lease)
+        scopes.copy_decimal_context()
         started_at = time.monotonic()
         try:
             try:

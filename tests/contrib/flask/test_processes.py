@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.pages import examples
+from tests.support.waiting import until
 
 from redrive.domain.actor import Role
 
@@ -42,6 +43,21 @@ def create_used_app():
     return app
 """
 MANAGE = "import flask.cli, shop\nflask.cli.FlaskGroup(create_app=shop.create_custom_app)()"
+
+CONFIGURABLE = """
+import click, flask.cli, shop
+
+def create_app():
+    ctx = click.get_current_context(silent=True)
+    return shop.create_app(f"sqlite:///{getattr(ctx and ctx.obj, 'config', None) or 'development'}.db")
+
+def create_group():
+    option = click.Option(["--config"], callback=lambda ctx, _, value: setattr(ctx.obj, "config", value))
+    return flask.cli.FlaskGroup(create_app=create_app, params=[option])
+"""
+GLOBAL_GROUP = CONFIGURABLE + "cli = create_group()\nif __name__ == '__main__': cli()"
+LOCAL_GROUP = CONFIGURABLE + "if __name__ == '__main__': create_group()()"
+CONFIGURED_WORKER = "python manage.py --config chosen redrive worker"
 
 
 @pytest.fixture(autouse=True)
@@ -104,6 +120,33 @@ def test_jobs_in_child_processes_have_new_contexts_of_the_same_application(shop,
     results = [shop.jobs.results.wait(job.id, 5) for job in jobs]
     assert [result[1:] for result in results] == [[1, "chosen.db"]] * 4
     assert len({result[0] for result in results}) >= min_processes
+
+
+@pytest.mark.full_except("processes")
+@pytest.mark.parametrize("options", ["", "--processes 2"], ids=["single", "processes"])
+def test_child_processes_keep_the_options_of_a_custom_group(shop, options):
+    Path("manage.py").write_text(GLOBAL_GROUP)
+    shop.jobs.init()
+    job = shop.jobs.enqueue("isolated", {}, key="a")
+    run(f"{CONFIGURED_WORKER} --burst {options}")
+    assert shop.jobs.results.wait(job.id, 5)[2] == "chosen.db"
+
+
+@pytest.mark.parametrize("options", ["--burst", "--burst --processes 2", "--reload"])
+def test_child_process_with_another_database_runs_nothing_and_names_both(shop, options):
+    Path("manage.py").write_text(LOCAL_GROUP)
+    shop.create_app("sqlite:///development.db")
+    shop.jobs.init()
+    shop.create_custom_app()
+    shop.jobs.init()
+    job, log = shop.jobs.enqueue("isolated", {}, key="a"), Path("log")
+    with log.open("w") as stderr, start(f"{CONFIGURED_WORKER} {options}", stderr=stderr) as worker:
+        until(lambda: re.search(r"development\.db.*chosen\.db", log.read_text()))
+        if options == "--reload":
+            worker.terminate()
+        assert worker.wait(TIMEOUT_S) == (2 if "--processes" in options else 0)
+    view = shop.jobs.operations.show(job.id)
+    assert (view.disposition, view.attempt) == ("waiting", 0)
 
 
 @pytest.mark.full_except("SIGTERM")

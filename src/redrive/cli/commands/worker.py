@@ -102,6 +102,8 @@ def up(
     if reload:
         return _reload(session, "up", exits_when_idle=until_idle)
     _drain_on_parent_exit(session, reloader_pipe)
+    if reloader_pipe is not None:
+        _check_parent(session)
     with session.out.log_failed_attempts(), _serve_probes(session) as probe_fd:
         sites = contextlib.nullcontext() if until_idle else serve_sites(session)
         return _run_worker(session, "up", until_idle, server_context=sites, probe_fd=probe_fd)
@@ -142,10 +144,13 @@ def worker(
             from redrive.runtime.isolation import mark_as_child
 
             mark_as_child()
+        _check_parent(session)
         isolation_pipe = parent_pipe if solo else None
         return _run_worker(
             session, "worker", until_idle, linger_s, announce=False, isolation_pipe=isolation_pipe, probe_fd=probe_pipe
         )
+    if reloader_pipe is not None:
+        _check_parent(session)
     if session.settings.processes == 1 and not session.app(handlers=True).worker_settings.recycles:
         with _serve_probes(session) as probe_fd:
             return _run_worker(session, "worker", until_idle, linger_s, probe_fd=probe_fd)
@@ -193,14 +198,27 @@ def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
         stop_with_parent(pipe, lambda: session.drain_s)
 
 
+def _check_parent(session: CliSession) -> None:
+    """In a child process, load the application and raise unless it has the parent's databases."""
+    from redrive.runtime.parent_check import check_parent
+
+    check_parent(session.app(handlers=True))
+
+
 def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
+    from redrive.cli.launcher import loaded_apps
+    from redrive.runtime.parent_check import child_environment
     from redrive.runtime.reloader import run_with_reload
 
     if exits_when_idle:
         raise InvalidInput("--reload cannot be combined with --until-idle or --burst", param="reload")
     arguments = _command_line(session, name)
     config = session.config or os.environ.get("REDRIVE_CONFIG")
-    return run_with_reload(lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.print_stderr)
+    app = loaded_apps.get(session.flags.get("app", ""))
+    environment = {} if app is None else child_environment(app)
+    return run_with_reload(
+        lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.print_stderr, environment
+    )
 
 
 def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractContextManager[None]:
@@ -359,6 +377,7 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
 def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) -> int:
     """Run and supervise the configured number of worker processes, and return the exit code."""
     from redrive.queues.broker import TicketBroker
+    from redrive.runtime.parent_check import child_environment
     from redrive.runtime.supervisor import Supervisor
 
     app = _open_app(session)
@@ -366,7 +385,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
         TicketBroker(app.mechanism, app.environment)  # fail now for a missing client library
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} process{'es, each' * (count > 1)}: {_startup_summary(session, app)}")
-    drain_s = app.worker_settings.drain_s
+    drain_s, environment = app.worker_settings.drain_s, child_environment(app)
     app.close()
     arguments = child_arguments(session, until_idle, linger_s)
     supervisor: Supervisor | None = None
@@ -380,6 +399,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
             until_idle=until_idle or linger_s is not None,
             report=session.out.print_stderr,
             pass_fds=() if probe_fd is None else (probe_fd,),
+            environment=environment,
         )
         status = supervisor.run()
     if linger_s is not None and status == 0:

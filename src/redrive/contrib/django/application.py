@@ -17,7 +17,7 @@ from django.db import connections
 from redrive.app import Redrive
 from redrive.config.database_urls import sqlite_url
 from redrive.contrib.django.conf import Config, check_keys, read_config
-from redrive.contrib.django.databases import is_testing, ledger_url, postgres_url, temporary_database
+from redrive.contrib.django.databases import is_testing, ledger_url, locate_database, postgres_url, temporary_database
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
@@ -80,6 +80,11 @@ class DjangoRedrive(Redrive):
 
     def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
         return fit_to_pools(settings)
+
+    def _database_locations(self) -> dict[str, str]:
+        # Other aliases are left out, because each process may choose its own replica.
+        aliases = dict.fromkeys(("default", self.config.database))
+        return {f"DATABASES[{alias!r}]": locate_database(connections[alias]) for alias in aliases}
 
     def _prepare_connections(self) -> None:
         """Configure Django's database connections for the number of job threads that this worker will use."""

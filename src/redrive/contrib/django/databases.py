@@ -10,7 +10,14 @@ from multiprocessing.util import Finalize
 from pathlib import Path
 from typing import Any
 
-from redrive.config.database_urls import libpq_parameters, libpq_url, sqlite_file, sqlite_url
+from redrive.config.database_urls import (
+    libpq_parameters,
+    libpq_url,
+    server_location,
+    sqlite_file,
+    sqlite_location,
+    sqlite_url,
+)
 from redrive.errors import ConfigError
 
 
@@ -35,6 +42,15 @@ def postgres_url(connection: Any, parameters: Mapping[str, str]) -> str:
     if not query.get("dbname"):
         raise ConfigError(f"DATABASES[{connection.alias!r}] has no NAME", hint="set NAME, also if you use a service")
     return libpq_url(query)
+
+
+def locate_database(connection: Any) -> str:
+    """Return the location of a connection's database, without credentials."""
+    database = connection.settings_dict
+    if connection.vendor == "sqlite":
+        return sqlite_location(str(database["NAME"]))
+    name = str(database["NAME"] or "").rpartition("@")[2]  # Oracle's can start with a login
+    return server_location({"host": database["HOST"], "port": database["PORT"], "dbname": name, **database["OPTIONS"]})
 
 
 def is_testing() -> bool:

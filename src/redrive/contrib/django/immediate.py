@@ -33,6 +33,7 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
 from redrive.process.running_job import RUNNING_JOB
 from redrive.producer.results import Job
+from redrive.worker import scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, Context
 from redrive.worker.jobs import Function, JobHandler
@@ -78,6 +79,7 @@ class ImmediateJobs:
 
     def _attempt(self, handler: JobHandler, lease: Lease) -> object:
         context = Context(lease, _GUARD, lambda *_: CompletionStatus.APPLIED, _complete_async)
+        scopes.copy_decimal_context()
         HANDLER.set(handler.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import sys
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
-from flask.cli import ScriptInfo
+from flask.cli import FlaskGroup, ScriptInfo, cli
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -19,6 +20,8 @@ FLASK_COMMAND: Final = "flask redrive"
 WORKER_APP: Final = "redrive.contrib.flask.worker:app"
 APP_VARIABLE: Final = "_REDRIVE_FLASK_APP"
 """The value of Flask's ``--app`` option, for child processes. If it is empty, Flask searches for the application."""
+GROUP_VARIABLE: Final = "_REDRIVE_FLASK_GROUP"
+"""For the child processes of a custom ``FlaskGroup``: its module, script, global name and arguments, as JSON."""
 
 
 class RedriveCommand(click.Command):
@@ -41,7 +44,7 @@ class RedriveCommand(click.Command):
         attribution = self._jobs.path, self._jobs.producer
         try:
             with ctx.ensure_object(ScriptInfo).load_app().app_context():
-                launch(ctx.args, app=WORKER_APP, program=_program(ctx))
+                launch(ctx.args, app=WORKER_APP, program=_program(ctx), loaded_app=self._jobs)
         finally:  # the CLI marks new jobs as its own, but a test continues after the command
             self._jobs.path, self._jobs.producer = attribution
 
@@ -66,9 +69,37 @@ def default_program() -> str:
 
 def prepare_child_processes(jobs: Redrive) -> None:
     """Under any Flask command, make a worker's child processes create the Flask application as that command does."""
-    if (import_path := _import_path()) is not None:
-        os.environ[APP_VARIABLE] = import_path
-        jobs._worker = replace(jobs._worker, solo_app=jobs._worker.solo_app or WORKER_APP)
+    import_path, group = _import_path(), _custom_group()
+    if import_path is None and group is None:
+        return
+    for name, value in ((APP_VARIABLE, import_path), (GROUP_VARIABLE, group)):
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+    jobs._worker = replace(jobs._worker, solo_app=jobs._worker.solo_app or WORKER_APP)
+
+
+def _custom_group() -> str | None:
+    """Return the value of ``GROUP_VARIABLE``, or None if a child could not repeat the running group's options."""
+    ctx = click.get_current_context(silent=True)
+    if ctx is None or not isinstance(group := ctx.find_root().command, FlaskGroup) or group is cli:
+        return None
+    if (info := ctx.find_object(ScriptInfo)) is None or info.create_app is not group.create_app:
+        return None
+    from redrive.runtime import isolation, main_guard
+
+    try:
+        _, subcommand, _ = group.make_parser(ctx.find_root()).parse_args(sys.argv[1:])
+    except click.UsageError:  # the group was called from Python, with other arguments
+        return None
+    if not subcommand or (location := isolation.locate_app(group)) is None:
+        return None
+    if (location.module, location.file) == isolation.locate_module("__main__"):
+        has_factory = getattr(group.create_app, "__module__", None) == "__main__"  # a child must import it anyway
+        if not (location.file or ".py").endswith(".py") or (not has_factory and main_guard.unsafe_import_reason()):
+            return None
+    return json.dumps([location.module, location.file, location.name, sys.argv[1:]])
 
 
 def _import_path() -> str | None:

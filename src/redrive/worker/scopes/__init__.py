@@ -5,6 +5,7 @@ their framework, and act only if the application uses it.
 
 - :func:`call`, :func:`call_async` and :func:`block` run application code in a new scope.
 - :func:`task_scope` surrounds all the calls of one attempt or hook on the event loop.
+- :func:`copy_decimal_context` begins each attempt.
 - :func:`inner_scope` ends whatever a job leaves open inside the scopes of its middleware.
 - :func:`wait_s` and :func:`exclude_waits` keep the time that a scope waits for a connection out of timeouts.
 - :func:`worker_scope`, :class:`ScopedLoopThreads` and :func:`close` belong to a worker's start and end.
@@ -13,6 +14,7 @@ their framework, and act only if the application uses it.
 from __future__ import annotations
 
 import contextlib
+import decimal
 import sys
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
@@ -37,6 +39,11 @@ def worker_scope(flask_app: object) -> contextlib.AbstractContextManager[None]:
     return contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app)
 
 
+def copy_decimal_context() -> None:
+    """Give the current task its own decimal context. A copy of the context variables still shares that object."""
+    decimal.setcontext(decimal.getcontext().copy())
+
+
 def call(function: Callable[..., Any], *args: Any, thread_ends: bool = False) -> Any:
     """Call a sync function in a new scope, off the event loop. Set ``thread_ends`` if the thread is not reused.
 
@@ -55,6 +62,7 @@ def call_async(function: Callable[..., Any], *args: Any) -> Any:
 def block() -> Iterator[None]:
     """Run a block of sync code in a new scope, in a thread that is not reused."""
     with (
+        decimal.localcontext(),
         django.fresh_connections(thread_ends=True),
         flask.FlaskScope().block() if _is_in_flask() else contextlib.nullcontext(),
     ):

@@ -32,7 +32,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         django_parser.add_argument("--pythonpath")
         django_options, arguments = django_parser.parse_known_args(argv[2:])
         given = (f"--{name}={value}" for name, value in vars(django_options).items() if value is not None)
-        launch(arguments, app=WORKER_APP, program=shlex.join([*_launcher(argv[0]), "redrive", *given]))
+        launch(arguments, app=WORKER_APP, program=shlex.join([*_launcher(argv[0]), "redrive", *given]), loaded_app=app)
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
@@ -43,7 +43,7 @@ class Command(BaseCommand):  # type: ignore[misc]
                 contextlib.redirect_stdout(options.get("stdout") or sys.stdout),
                 contextlib.redirect_stderr(options.get("stderr") or sys.stderr),
             ):
-                launch(args, app=WORKER_APP, program=MANAGE_COMMAND)
+                launch(args, app=WORKER_APP, program=MANAGE_COMMAND, loaded_app=app)
         except SystemExit as exc:
             if exc.code:
                 raise CommandError(f"redrive exited with status {exc.code}", returncode=exc.code) from None
