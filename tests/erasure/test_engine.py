@@ -70,6 +70,16 @@ def test_concurrent_callers_share_erasures(rig):
 
 @pytest.mark.slow
 @pytest.mark.promise("erasure-stops-work")
+def test_earlier_pause_cannot_be_resumed_during_an_erasure(rig):
+    rig.app.enqueue("job", key=1, tenant="acme")
+    rig.app.pause(tenant="acme", reason="unpaid")
+    rig.start("acme")
+    with pytest.raises(Conflict):
+        rig.app.resume(tenant="acme", reason="paid")
+
+
+@pytest.mark.slow
+@pytest.mark.promise("erasure-stops-work")
 def test_first_transaction_ends_access_and_pauses_work(rig):
     tokens, tenant = rig.app.tokens, 'a%", "ü'
     own, _ = tokens.create("own", Role.ADMIN, tenants=[tenant])

@@ -34,7 +34,10 @@ def create_tenants(swept: Swept, live_rows: int) -> None:
 
 @pytest.mark.parametrize("live_rows", [900, 100], ids=["small", "large"])
 @pytest.mark.full_except("postgres-small", "sqlite-large")
-def test_tenant_with_a_shortened_period_awaits_confirmation_alone(swept: Swept, live_rows: int) -> None:
+def test_tenant_with_a_shortened_period_awaits_confirmation_alone(
+    swept: Swept, live_rows: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.cleanup.deletion.batch.UNCONFIRMED", "a reworded problem")
     create_tenants(swept, live_rows)
     swept.do("UPDATE org SET days = 30 WHERE id = 'acme'")
     with swept.app(notes={**LIMITED, "partition": 60}) as app:
