@@ -58,5 +58,12 @@ ON_PURPOSE = {
     "policy_version was '6929616854522908126', and is '5920154984718602591'": "jobs outlive a night now",
     "policy_version was '8571161615956054111', and is '2480153598966338501'": "an interrupted Django task runs again",
     ' --tenant globex --include-retryable"': "recover_command includes the jobs that their own policy retries",
+    **dict.fromkeys(
+        (
+            "dead_letters.export[0][0].effect was 'none', and is 'in_doubt'",
+            "dead_letters.export[0][0].ambiguity was None, and is 'idempotent'",
+        ),
+        "a job that raised an exception that retry_on excludes may have partly run",
+    ),
 }
 """What was changed on purpose, as the failing test says it or as that ends, and why."""

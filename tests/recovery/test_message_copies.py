@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import json
 from collections.abc import Iterator
 from contextlib import closing
@@ -26,6 +27,7 @@ from redrive.ledger.tables import foreign_letters
 from redrive.recovery import export
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
+from redrive.worker.context import HANDLER
 
 pytestmark = pytest.mark.full_except("sqlite")
 
@@ -203,6 +205,22 @@ def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues
     assert (message.origin["queue"], message.origin["routing_key"]) == ("orders", "order.paid")
     assert queues.open_dead_letters() == {"orders": 1}
     assert queues.harness.ask("SELECT target FROM @audit WHERE action = 'dead.corrected'") == [(original,)]
+
+
+@pytest.mark.slow
+def test_job_corrects_an_imported_message_without_changing_it_three_times(queues: Queues) -> None:
+    def correct(delivery_id: str) -> str:
+        job = contextvars.copy_context()
+        job.run(HANDLER.set, "nightly")
+        return job.run(queues.app.dead_letters.correct, delivery_id, b"bad", reason="again", doubts_settled=True)
+
+    dead_letter = queues.fail(b"bad")
+    for _ in range(3):
+        copy_id = correct(dead_letter)
+        queues.publish()
+        dead_letter = queues.fail(b"bad", **{"redrive-id": copy_id})
+    with pytest.raises(Conflict, match="nightly"):
+        correct(dead_letter)
 
 
 @pytest.mark.slow

@@ -16,18 +16,17 @@ from tests.support.bulk_rig import CONFIRM, address, cli, submit, testbed  # noq
 from tests.support.cli_rig import ok, run
 from tests.support.console_rig import INVALID, ConsoleRig, console_rig
 from tests.support.reads_support import LEDGERS, ledger_location
-from tests.support.recovery_rig import ONCE, Jobs, fail_webhooks, finish, run_worker
+from tests.support.recovery_rig import ONCE, TWICE, Jobs, exhaust_attempts, fail_webhooks, finish, run_worker
 
-from redrive import Policy, Unknown
+from redrive import Unknown
 from redrive.domain.actor import Actor, Role
 from redrive.domain.policy import OnUnknown
-from redrive.domain.units import DAY, MINUTE, SECOND
+from redrive.domain.units import SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.recovery.preview_text import last_replay_text, retryable_text
 
-TWICE = Policy(max_attempts=2, max_age=DAY, base=SECOND, cap=SECOND)
 DEFAULT = Selection(DeadLetterFilter(tenant="acme"))
 RETRYABLE = replace(DEFAULT, include_retryable=True)
 
@@ -36,12 +35,6 @@ RETRYABLE = replace(DEFAULT, include_retryable=True)
 def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
     with console_rig(ledger_location(request, tmp_path), approve_over=1) as instance:
         yield instance
-
-
-def exhaust_attempts(rig: ConsoleRig) -> None:
-    for _ in range(TWICE.max_attempts):
-        run_worker(rig)
-        rig.desk.pass_time(MINUTE)
 
 
 @pytest.mark.slow

@@ -14,10 +14,11 @@ from tests.support.console_rig import BUSY, INVALID, ConsoleRig
 from tests.support.waiting import until
 
 from redrive import Policy
-from redrive.domain.units import DAY, HOUR, SECOND
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 
 SLOW = Policy(max_attempts=3, max_age=DAY, base=8 * HOUR, cap=8 * HOUR, floor=HOUR)
 ONCE = Policy(max_attempts=1, max_age=DAY)
+TWICE = Policy(max_attempts=2, max_age=DAY, base=SECOND, cap=SECOND)
 
 
 def settled(browser: TestClient, page: Any) -> Any:
@@ -42,6 +43,13 @@ def run_worker(rig: ConsoleRig) -> None:
             rig.desk.pass_time(SECOND // 20)
         worker.result()
     rig.desk.pass_time(SECOND)
+
+
+def exhaust_attempts(rig: ConsoleRig) -> None:
+    """Run jobs with the policy ``TWICE`` until they have no attempt left."""
+    for _ in range(TWICE.max_attempts):
+        run_worker(rig)
+        rig.desk.pass_time(MINUTE)
 
 
 def finish(rig: ConsoleRig) -> None:

@@ -6,6 +6,7 @@ from typing import Final
 
 from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
+from redrive.domain.recovery import RecoveryOption
 
 _MAX_DEAD_LETTERS: Final = 10
 
@@ -41,7 +42,21 @@ def show_batch(session: CliSession, batch_id: str) -> int:
         dead_members = batches.members(view.id, state="dead", limit=_MAX_DEAD_LETTERS).items
         fields += [("dead member", f"{member.delivery} ({member.handler})") for member in dead_members]
         if can_recover:
-            ids = " ".join(member.delivery for member in dead_members)
-            fields.append(("to recover", f"redrive recover {ids} --include-retryable --reason REASON"))
+            fields += _recovery_commands(session, [member.delivery for member in dead_members])
     session.out.print_fields(fields)
     return 0
+
+
+def _recovery_commands(session: CliSession, delivery_ids: list[str]) -> list[tuple[str, str]]:
+    """Return a labelled command for each option that these dead letters need."""
+    ids_by_option: dict[RecoveryOption, list[str]] = {}
+    for delivery_id in delivery_ids:
+        option = RecoveryOption.in_command(session.insight.explain(delivery_id).command)
+        ids_by_option.setdefault(option, []).append(delivery_id)
+    return [
+        (
+            "if safe to rerun" if option is RecoveryOption.ALLOW_IN_DOUBT else "to recover",
+            f"redrive recover {' '.join(ids)}{option} --reason REASON",
+        )
+        for option, ids in ids_by_option.items()
+    ]

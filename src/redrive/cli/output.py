@@ -329,17 +329,25 @@ class Output:
         describe_change(question.rpartition("?")[0] or question)
         if yes or current_dry_run() is not None:
             return
-        if not self.is_table or self.no_input or not sys.stdin.isatty() or not self.err.is_terminal:
+        if not self.can_ask:
             raise NotConfirmed(
                 f"confirmation required: {question}",
                 param="yes",
                 hint="pass --yes to confirm; nothing was changed",
             )
+        if not self.ask(question):
+            raise NotConfirmed("not confirmed", param="yes", hint="nothing was changed")
+
+    @property
+    def can_ask(self) -> bool:
+        """Whether a person at a terminal can answer a question."""
+        return self.is_table and not self.no_input and sys.stdin.isatty() and self.err.is_terminal
+
+    def ask(self, question: str) -> bool:
+        """Ask a question whose default answer is no. Check :attr:`can_ask` first."""
         self.err.print(Text(f"{escape_controls(question)} [y/N] ", style="bold"), end="")
         sys.stderr.flush()
-        answer = sys.stdin.readline().strip().lower()
-        if answer not in ("y", "yes"):
-            raise NotConfirmed("not confirmed", param="yes", hint="nothing was changed")
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
 
     def progress(self, what: str) -> ProgressReporter:
         """Return a progress reporter: a bar on a terminal, otherwise a line every ten seconds."""

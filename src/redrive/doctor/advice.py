@@ -84,4 +84,6 @@ def chosen_again(selection: Mapping[str, Any]) -> str:
     options = [param.option(param.encode(selection[param.field])) for param in PARAMETERS if param.field in selection]
     if options and selection.get("include_retryable"):
         options.append("--include-retryable")
+    if options and selection.get("doubts_settled"):
+        options.append("--allow-in-doubt")
     return f"redrive replay plan {' '.join(options)}" if options else "redrive dead count"

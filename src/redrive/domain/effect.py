@@ -94,6 +94,11 @@ def may_have_taken_effect(outcome: str, category: str) -> bool:
     return unclassified or outcome == OutcomeKind.UNKNOWN
 
 
+def raised_unlisted(attempt: AttemptRecord) -> bool:
+    """Return whether an exception ended the job at once, as one that ``retry_on`` does not list does."""
+    return attempt.outcome == OutcomeKind.PERMANENT and attempt.category == Category.HANDLER_ERROR
+
+
 def leaves_open(attempt: AttemptRecord) -> bool:
     """Return whether a failed attempt may have taken effect, so that replaying the delivery could duplicate it.
 
@@ -101,19 +106,34 @@ def leaves_open(attempt: AttemptRecord) -> bool:
     """
     return (
         may_have_taken_effect(attempt.outcome, attempt.category)
+        or raised_unlisted(attempt)
         or attempt.status in AMBIGUOUS_STATUSES
         or bool(attempt.flags & AMBIGUOUS_FLAGS)
     )
 
 
-def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -> Ambiguity | None:
-    """Return the most serious reason that any of a delivery's attempts may have taken effect, or None."""
-    reasons = set[Ambiguity]()
+def open_attempts(attempts: Iterable[AttemptRecord]) -> list[AttemptRecord]:
+    """Return the failed attempts that may have taken effect, except those that a confirm function has ruled out."""
+    remaining: list[AttemptRecord] = []
     for attempt in attempts:
         if attempt.flags & Flag.RULED_OUT:
-            reasons.clear()
+            remaining.clear()
         if leaves_open(attempt):
-            reasons.add(_ambiguity_reason(attempt))
+            remaining.append(attempt)
+    return remaining
+
+
+def only_raised_unlisted(ambiguity: str | None, attempts: Iterable[AttemptRecord]) -> bool:
+    """Return whether a job is in doubt only because of exceptions that ``retry_on`` does not list."""
+    remaining = open_attempts(attempts) if ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT) else []
+    return bool(remaining) and all(
+        raised_unlisted(attempt) and not attempt.flags & AMBIGUOUS_FLAGS for attempt in remaining
+    )
+
+
+def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -> Ambiguity | None:
+    """Return the most serious reason that any of a delivery's attempts may have taken effect, or None."""
+    reasons = set(map(_ambiguity_reason, open_attempts(attempts)))
     if imported:
         reasons.add(Ambiguity.IMPORTED)
     return next((reason for reason in Ambiguity if reason in reasons), None)
@@ -144,15 +164,9 @@ def assess_effect(attempts: Iterable[AttemptRecord], *, reported: bool = False, 
     rules out all earlier attempts, but not the one that follows it. ``imported`` means that the delivery failed in
     another system, whose attempts are unknown.
     """
-    unknown_attempts: list[tuple[int, int]] = []
-    for attempt in attempts:
-        if attempt.outcome in SUCCESS:
-            reported = True
-        if attempt.flags & Flag.RULED_OUT:
-            unknown_attempts.clear()
-        if leaves_open(attempt):
-            unknown_attempts.append((attempt.generation, attempt.number))
-    if reported:
+    history = list(attempts)
+    unknown_attempts = [(attempt.generation, attempt.number) for attempt in open_attempts(history)]
+    if reported or any(attempt.outcome in SUCCESS for attempt in history):
         return Effect(EffectVerdict.APPLIED)
     return (
         Effect(EffectVerdict.IN_DOUBT, tuple(unknown_attempts))

@@ -249,3 +249,11 @@ MAX_SCHEMA_BYTES = 262_144
 """Longest schema, in bytes of JSON."""
 MAX_LOCATION = 200
 """Longest result of :meth:`Schemas.check`, in characters."""
+
+
+def is_same_body(first: bytes, second: bytes) -> bool:
+    """Return whether two payloads are equal, apart from the spacing and key order of JSON."""
+    try:
+        return first == second or len({json.dumps(json.loads(body), sort_keys=True) for body in (first, second)}) == 1
+    except (ValueError, RecursionError):
+        return False

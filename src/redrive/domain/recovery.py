@@ -3,15 +3,33 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.effect import EffectVerdict
+from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, only_raised_unlisted, raised_unlisted
+from redrive.domain.handlers import runs_user_code
+from redrive.domain.outcome import Flag
 from redrive.domain.policy import OnUnknown, Policy
 
 MAX_GENERATIONS: Final = 3
 """Maximum number of replays per delivery, unless an admin overrides it."""
 DEFAULT_REPLAY_ATTEMPTS: Final = 3
 """Attempts per replay, unless the policy allows fewer. Kept low so that a repeated failure shows quickly."""
+CORRECTION_KEY_PREFIX: Final = "redrive/corrected/"
+"""Prefix of the key of a corrected job or event."""
+
+
+class RecoveryOption(enum.StrEnum):
+    """The option without which a recovery leaves out a dead letter. The value is the end of a printed command."""
+
+    NONE = ""
+    INCLUDE_RETRYABLE = " --include-retryable"
+    ALLOW_IN_DOUBT = " --allow-in-doubt"
+
+    @classmethod
+    def in_command(cls, command: str | None) -> RecoveryOption:
+        """Return the option in the command of a delivery's explanation, which also reaches remote clients."""
+        return next(option for option in reversed(cls) if option in (command or ""))
 
 
 class ExclusionReason(enum.StrEnum):
@@ -92,14 +110,36 @@ class ReplayEligibility(NamedTuple):
     """Whether a duplicate can be detected. True for webhooks, which carry their ID, and for idempotent handlers."""
     obstacle: ExclusionReason | None = None
     """The reason that the delivery cannot return to its queue or destination, if any."""
-    only_raised: bool = False
-    """Whether it is in doubt only because of exceptions, none of which the handler's options exclude from retries."""
+    ambiguity: str | None = None
+    attempts: Sequence[AttemptRecord] = ()
+    """The delivery's attempts. Needed only if ``ambiguity`` is ``exception`` or ``idempotent``."""
 
 
-def is_retryable(facts: ReplayEligibility, policy: Policy) -> bool:
-    """Return whether a job is in doubt only because of exceptions after which its own policy runs it again."""
-    retries_exceptions = policy.on_unknown is OnUnknown.RETRY and policy.max_attempts > 1
-    return facts.only_raised and not facts.recognised and retries_exceptions
+def detects_duplicates(handler: str, ambiguity: str | None) -> bool:
+    """Return ``ReplayEligibility.recognised`` for a delivery that was not imported."""
+    return not runs_user_code(handler) or ambiguity == Ambiguity.IDEMPOTENT
+
+
+def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
+    """Return the option that a dead letter needs. Previews and printed commands both follow this rule.
+
+    A delivery that may have taken effect needs none if its policy uses a confirm function, if its policy retries
+    unknown outcomes and a duplicate is detected, or if it only raised exceptions that ``retry_on`` does not list. A job
+    that only raised exceptions after which its own policy runs it again is retryable. Others need a manual check,
+    because a job could charge a card twice.
+    """
+    if facts.effect != EffectVerdict.IN_DOUBT or policy.on_unknown is OnUnknown.CONFIRM:
+        return RecoveryOption.NONE
+    retries_unknown = policy.on_unknown is OnUnknown.RETRY
+    if (retries_unknown and facts.recognised) or only_raised_unlisted(facts.ambiguity, facts.attempts):
+        return RecoveryOption.NONE
+    is_retryable = (
+        facts.ambiguity == Ambiguity.EXCEPTION
+        and retries_unknown
+        and policy.max_attempts > 1
+        and not any(raised_unlisted(attempt) or attempt.flags & Flag.FINAL for attempt in facts.attempts)
+    )
+    return RecoveryOption.INCLUDE_RETRYABLE if is_retryable else RecoveryOption.ALLOW_IN_DOUBT
 
 
 def exclusion_reason(
@@ -107,10 +147,8 @@ def exclusion_reason(
 ) -> ExclusionReason | None:
     """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
 
-    A delivery that may have taken effect is eligible if its policy uses a confirm function, or if it is a webhook whose
-    policy retries unknown outcomes, since the receiver can deduplicate. Others need a manual check, because a job could
-    charge a card twice; ``doubts_settled`` states that it was done. ``most`` is the maximum number of replays per
-    delivery.
+    ``doubts_settled`` states that the user passed the :func:`recovery_option`. ``most`` is the maximum number of
+    replays per delivery.
     """
     if facts.effect == EffectVerdict.APPLIED:
         return ExclusionReason.APPLIED
@@ -118,8 +156,7 @@ def exclusion_reason(
         return ExclusionReason.ELSEWHERE
     if facts.obstacle is not None:
         return facts.obstacle
-    is_safe = policy.on_unknown is OnUnknown.CONFIRM or (policy.on_unknown is OnUnknown.RETRY and facts.recognised)
-    if facts.effect == EffectVerdict.IN_DOUBT and not is_safe and not doubts_settled:
+    if not doubts_settled and recovery_option(facts, policy) is not RecoveryOption.NONE:
         return ExclusionReason.IN_DOUBT
     if facts.disabled:
         return ExclusionReason.DESTINATION_DISABLED

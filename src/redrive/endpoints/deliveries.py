@@ -48,6 +48,7 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.times import read_past
 from redrive.ledger.tx import Tx
+from redrive.recovery.renewals import automatic_caller
 from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.publish import Event
 
@@ -211,15 +212,17 @@ class EndpointDeliveries(TenantService):
 
         Raises:
             Conflict: The endpoint is disabled or has unsubscribed, or the delivery is on hold, cancelled, erased or
-                past the template's ``recover_window``.
+                past the template's ``recover_window``. Also raised in a job or hook if the delivery has failed in
+                three replays, and there is no evidence of a fix.
             RateLimited: The tenant has reached its ``resend_limit``.
         """
+        caller = automatic_caller()
 
         def write(tx: Tx, now: int) -> EndpointDelivery:
             seq, _, stored = find_delivery(tx, self.tenant, delivery_id)
             spend_quota(tx, now, self.tenant, "resends", self._template(tx).resend_limit)
             locked = find_endpoint(tx, self.tenant, stored.id, lock=True)
-            return delivery_records(tx, now, [redelivery.resend(tx, now, seq, locked, actor)])[0]
+            return delivery_records(tx, now, [redelivery.resend(tx, now, seq, locked, actor, caller)])[0]
 
         return self._write(actor, write)
 
@@ -236,7 +239,8 @@ class EndpointDeliveries(TenantService):
 
         They keep their IDs, and become due oldest first at the template's ``recover_pace``. Deliveries that have
         succeeded or are already scheduled are left alone, so the call is idempotent. Unlike ``resume``, this also
-        sends an event after later ones of its sequence.
+        sends an event after later ones of its sequence. In a job or hook, it skips deliveries that have failed in three
+        replays, unless there is evidence of a fix.
 
         Args:
             endpoint: The endpoint or its ID.

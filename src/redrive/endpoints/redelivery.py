@@ -1,12 +1,13 @@
 """Changes to an endpoint's deliveries: resending, recovering, cancelling and erasing.
 
 These use the same transitions as an operator's retry, replay and resend. The customer owns the receiver and a rate
-limit bounds the calls, so they need no plan, approval or evidence of a fix.
+limit bounds the calls, so they need no plan or approval. Only jobs and hooks have a limit on the number of replays.
 """
 
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final, NamedTuple
@@ -14,7 +15,7 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.identity import to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
-from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.endpoints.records import RecoveryResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
@@ -34,6 +35,7 @@ from redrive.ledger.tables.redrives import dead_letter_states
 from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
+from redrive.recovery.renewals import REMEDY, automatic_caller, check_renewable, find_exhausted
 from redrive.webhooks.removal import cancel_deliveries
 
 MAX_RECOVERED: Final = 10_000
@@ -44,6 +46,7 @@ _RESENT: Final = "resent through the endpoints API"
 _UNSUBSCRIBED: Final = "unsubscribed"
 _RECOVERED: Final = "recovered through the endpoints API"
 _END_OF_TIME: Final = 2**63 - 1
+_log = logging.getLogger("redrive.endpoints")
 
 
 class DeliveryState(NamedTuple):
@@ -111,10 +114,18 @@ def reserve_positions(ledger: Ledger, seqs: Sequence[int]) -> None:
         ledger.transact_sync(partial(reserve, batch=seqs[first : first + _RESERVE_SIZE]), "operator")
 
 
-def requeue_failed(tx: Tx, now: int, seqs: Collection[int]) -> set[int]:
+def _skip_exhausted(tx: Tx, now: int, seqs: Collection[int], caller: str | None) -> set[int]:
+    """Return the failed deliveries that the calling job or hook may not send again, and log their number."""
+    if exhausted := find_exhausted(tx, now, seqs, caller):
+        message = "%s did not send %d of an endpoint's deliveries, which already failed in %d replays; %s"
+        _log.warning(message, caller, len(exhausted), MAX_GENERATIONS, REMEDY)
+    return exhausted
+
+
+def requeue_failed(tx: Tx, now: int, seqs: Collection[int], caller: str | None) -> set[int]:
     """Lock deliveries, requeue the failed ones that may be sent again, and return their seqs."""
     statuses = dead_letter_states(tx, _open_dead_letters(lock_states(tx, seqs)))
-    skipped = skip_reasons(tx, now, statuses)
+    skipped = skip_reasons(tx, now, statuses).keys() | _skip_exhausted(tx, now, [row.seq for row in statuses], caller)
     dead_letters = [status for status in statuses if status.seq not in skipped]
     requeue(tx, now, dead_letters, DEFAULT_REPLAY_ATTEMPTS, None)
     if skipped:
@@ -135,7 +146,7 @@ def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
     tx.run(sql("breaker_end_cooldown"), (endpoint.id, now))
 
 
-def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> DeliveryView:
+def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, caller: str | None) -> DeliveryView:
     """Send a delivery again, whatever its state. Return it, or its copy if it had already succeeded."""
     check_enabled(endpoint)
     states = lock_states(tx, [seq])
@@ -156,6 +167,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
             close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
         precede_newer(tx, now, [seq])
     elif dead_letter is not None:
+        check_renewable(tx, now, seq, view.id, caller)
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
     elif view.is_delayed(now):
@@ -183,13 +195,13 @@ def recover(
     They follow those that an earlier call has scheduled, so repeated calls do not raise the pace. Each batch commits
     with its audit entry. If the call is interrupted, repeat it to schedule the rest.
     """
-    called_at = ledger.estimate()
+    called_at, caller = ledger.estimate(), automatic_caller()
     is_subscribed = cache(endpoint.subscribes_to)
 
     def select(tx: Tx) -> tuple[list[int], int]:
         """Return the oldest deliveries to recover, with one extra if there are more, and the first free due time."""
         seqs, free_at = list[int](), called_at
-        for candidate in _recovery_candidates(tx, endpoint.id, since, until, called_at):
+        for candidate in _recovery_candidates(tx, endpoint.id, since, until, called_at, caller):
             if candidate.scheduled_at is not None:
                 free_at = max(free_at, candidate.scheduled_at + interval_ns // 1000)
             elif is_subscribed(candidate.event_type):
@@ -200,7 +212,7 @@ def recover(
 
     def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
         check_enabled(find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True))
-        replayed = requeue_failed(tx, now, slots)
+        replayed = requeue_failed(tx, now, slots, caller)
         due_times = {
             state.seq: due_at
             for state in read_states(tx, slots)
@@ -224,7 +236,7 @@ def recover(
 
 
 def _recovery_candidates(
-    tx: Tx, endpoint_id: str, since: int, until: int | None, now: int
+    tx: Tx, endpoint_id: str, since: int, until: int | None, now: int, caller: str | None
 ) -> Iterator[RecoveryCandidate]:
     """Yield an endpoint's open dead letters and future retries that were published in a time range, oldest first."""
     from redrive.ledger.queries.filters import keys_between  # importing SQLAlchemy doubles CLI startup time
@@ -235,7 +247,9 @@ def _recovery_candidates(
     after = (first_seq or 0) - 1
     criteria = (since, _END_OF_TIME if until is None else until, now, ReasonCode.RECOVERED.value, 4 * _BATCH_SIZE)
     while rows := tx.rows(sql("endpoint_recoverable"), (endpoint_id, after, *criteria)):
-        yield from map(RecoveryCandidate._make, rows)
+        # Without this, exhausted deliveries could fill every call, and a job would never reach the others.
+        exhausted = _skip_exhausted(tx, now, [row[0] for row in rows], caller)
+        yield from (RecoveryCandidate._make(row) for row in rows if row[0] not in exhausted)
         after = rows[-1][0]
 
 

@@ -22,6 +22,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import dead_letter_states
 from redrive.ledger.tx import Tx
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
+from redrive.recovery.renewals import automatic_caller
 
 _BATCH_SIZE: Final = 500
 _GRACE_US: Final = HOUR
@@ -35,7 +36,7 @@ def schedule_backlog(ledger: Ledger, endpoint: StoredEndpoint, interval_ns: int,
     The events of a disabled endpoint stay held. Every call assigns all due times anew, so the order and pace also
     hold when an interrupted call is repeated much later.
     """
-    called_at = ledger.estimate()
+    called_at, caller = ledger.estimate(), automatic_caller()
 
     def select(tx: Tx) -> tuple[MissedEvents, list[int]]:
         missed = find_missed(tx, find_endpoint(tx, endpoint.row.tenant, endpoint.id))
@@ -48,7 +49,7 @@ def schedule_backlog(ledger: Ledger, endpoint: StoredEndpoint, interval_ns: int,
     def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
         current = find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True)
         check_may_enable(current, actor)
-        replayed = redelivery.requeue_failed(tx, now, slots)
+        replayed = redelivery.requeue_failed(tx, now, slots, caller)
         _discard_obsolete(
             tx, now, current, [blockers[seq] for seq in slots.keys() - replayed if seq in blockers], actor
         )

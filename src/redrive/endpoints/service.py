@@ -236,7 +236,8 @@ class Endpoints(EndpointDeliveries):
 
         Failed and waiting events keep their IDs, and become due oldest first at the template's ``recover_pace``. A
         failed event is left out if a later event of its sequence has been delivered. If the call is interrupted,
-        repeat it.
+        repeat it. In a job or hook, it skips events that have failed in three replays, unless there is evidence of a
+        fix.
 
         Raises:
             Conflict: The actor is a customer, and staff have disabled the endpoint.

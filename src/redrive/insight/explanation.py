@@ -9,12 +9,13 @@ from typing import Final
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, is_http_job, runs_user_code
 from redrive.domain.outcome import FAILURE_TEXT, Category
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.services import STILL_RUNNING, is_wrong_success
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
+from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of, find_recovery_options
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
@@ -87,6 +88,8 @@ class ExplanationInput:
     """The pauses that apply to the delivery. Superseded by ``reasons``."""
     reasons: Sequence[StateReason] = ()
     """The reasons that an unfinished delivery is in its state, most important first."""
+    recovery_option: RecoveryOption = RecoveryOption.NONE
+    """The option with which ``recover`` includes a dead letter."""
 
     @property
     def last(self) -> AttemptView | None:
@@ -123,7 +126,9 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
     destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)
-    return ExplanationInput(view, timeline.load_attempts(tx, seq), entries, names, now, reasons=reasons)
+    option = find_recovery_options(tx, [seq])[seq] if view.disposition == "dead" else RecoveryOption.NONE
+    attempts = timeline.load_attempts(tx, seq)
+    return ExplanationInput(view, attempts, entries, names, now, reasons=reasons, recovery_option=option)
 
 
 def describe(known: ExplanationInput) -> Explanation:
@@ -349,9 +354,11 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
         return "close the dead letter", f"redrive cancel {view.id} --resolved applied --reason ..."
     if last_entry.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
         return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
-    settled_flag = " --allow-in-doubt" if details.latest(IMPORTED) else ""
-    first_step = "check the outcome" if settled_flag else "fix the cause"
-    option = settled_flag or (" --include-retryable" if view.ambiguity == Ambiguity.EXCEPTION else "")
+    option, first_step = details.recovery_option, "fix the cause"
+    if option is RecoveryOption.ALLOW_IN_DOUBT:
+        first_step = (
+            "check the outcome" if details.latest(IMPORTED) else "fix the cause, check that a second run is safe"
+        )
     return f"no automatic retries remain; {first_step}, then recover it", f"redrive recover {view.id}{option}"
 
 

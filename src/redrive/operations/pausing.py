@@ -15,6 +15,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.internal import destination_arguments
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
@@ -25,6 +26,7 @@ from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count, PauseView, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import in_doubt as doubts
@@ -186,7 +188,7 @@ class Pausing:
             if row.disposition == Disposition.LEASED:
                 return False
             if row.disposition != Disposition.WAITING:
-                raise _already_ended_error(delivery_id, row)
+                raise _already_ended_error(tx, delivery_id, seq, row)
             if row.hold == HoldReason.OPERATOR:
                 raise Conflict(
                     f"delivery {delivery_id} is already held{_describe_hold(tx, seq, BY_OPERATOR)}", param="id"
@@ -228,7 +230,7 @@ class Pausing:
         def write(tx: Tx, now: int) -> tuple[int, StateRow, bool]:
             seq, row = _lock_delivery(tx, actor, delivery_id)
             if row.disposition > Disposition.LEASED:
-                raise _already_ended_error(delivery_id, row)
+                raise _already_ended_error(tx, delivery_id, seq, row)
             if row.hold == HoldReason.DESTINATION_DISABLED:
                 destination = destinations.find(tx, row.destination)
                 cli_args = (
@@ -306,8 +308,12 @@ def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
     return destination is not None and not destination.enabled
 
 
-def _already_ended_error(delivery_id: str, row: StateRow) -> Conflict:
-    next_step = f"; to send it again, run: redrive recover {delivery_id}" if row.disposition == Disposition.DEAD else ""
+def _already_ended_error(tx: Tx, delivery_id: str, seq: int, row: StateRow) -> Conflict:
+    next_step = ""
+    if row.disposition == Disposition.DEAD:
+        option = find_recovery_options(tx, [seq])[seq]
+        check = "check that a second run is safe, then " if option is RecoveryOption.ALLOW_IN_DOUBT else ""
+        next_step = f"; to send it again, {check}run: redrive recover {delivery_id}{option}"
     return Conflict(
         f"delivery {delivery_id} has already ended as {Disposition(row.disposition).label}",
         param="id",

@@ -1,4 +1,4 @@
-"""The job that the current task or thread is running, for code below the worker layer."""
+"""The job or hook that the current task or thread is running, for code below the worker layer."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import Any, Final
 
 RUNNING_JOB: Final[ContextVar[Callable[[], Any] | None]] = ContextVar("redrive_running_job", default=None)
 """A reference to the job's ``Context``. It is weak, so that a task that outlives its job does not keep the payload."""
+RUNNING_HOOK: Final[ContextVar[str]] = ContextVar("redrive_running_hook", default="")
+"""The name of the worker's start, stop or dead-letter hook that is running."""
 
 
 def running_job() -> Any:

@@ -15,7 +15,7 @@ from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
-from redrive.domain.effect import EffectVerdict
+from redrive.domain.effect import EffectVerdict, only_raised_unlisted
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
@@ -29,7 +29,7 @@ from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.ambiguity import CONFIRMED
+from redrive.ledger.queries.ambiguity import CONFIRMED, assess_effects
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, DeliveryView
 from redrive.ledger.statements import ledger_now, sql
@@ -51,6 +51,7 @@ from redrive.recovery.preview import (
     selected_pages,
     selection_digest,
 )
+from redrive.recovery.renewals import automatic_caller, count_correction
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
@@ -294,7 +295,7 @@ class DeadLetters:
 
         The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
         original delivery's destination. The new delivery inherits the original's options, lock, position in its
-        sequence and role in a batch.
+        sequence and role in a batch. A correction with an unchanged payload counts as a replay.
 
         Args:
             delivery_id: ID of the dead-lettered delivery.
@@ -308,26 +309,29 @@ class DeadLetters:
             The new delivery's ID.
 
         Raises:
-            Conflict: An attempt took effect, or may have and ``doubts_settled`` is false.
+            Conflict: An attempt took effect, or may have and ``doubts_settled`` is false. Also raised in a job or hook
+                if the unchanged payload has failed in three replays, and there is no evidence of a fix.
             NotFound: The delivery is not an open dead letter.
             PayloadInvalid: The delivery is a job of one of the application's tasks, and these are not its arguments.
         """
         check_reason(reason)
         check_label(actor, "actor")
-        selection = Selection(deliveries=(delivery_id,))
+        selection, caller = Selection(deliveries=(delivery_id,)), automatic_caller()
 
         def write(tx: Tx, now: int) -> str:
             (number,) = _preview(tx, selection, actor).numbers
-            view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
+            seq = timeline.resolve_seq(tx, delivery_id)
+            view = timeline.load_delivery(tx, seq)
             require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
-            for withdrawal in find_withdrawn(tx, [timeline.resolve_seq(tx, view.id)], lock=True).values():
+            for withdrawal in find_withdrawn(tx, [seq], lock=True).values():
                 raise Conflict(
                     f"delivery {view.id} was withdrawn ({withdrawal.replace('_', ' ')}), and cannot be corrected",
                     param="id",
                     hint=f"close it: redrive cancel {view.id} --reason ...",
                 )
             applied = view.effect == EffectVerdict.APPLIED
-            if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
+            may_repeat = doubts_settled or only_raised_unlisted(view.ambiguity, assess_effects(tx, [seq])[seq].attempts)
+            if applied or (view.effect == EffectVerdict.IN_DOUBT and not may_repeat):
                 allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
                 close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
                 raise Conflict(
@@ -337,9 +341,11 @@ class DeadLetters:
                     + (close_hint if applied else allow_hint),
                 )
             new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
+            new_seq = timeline.resolve_seq(tx, new_delivery_id)
+            count_correction(tx, now, seq, view.id, new_seq, caller)
             if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
-            precede_newer(tx, now, [timeline.resolve_seq(tx, new_delivery_id)])
+            precede_newer(tx, now, [new_seq])
             append_audit(
                 tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
             )

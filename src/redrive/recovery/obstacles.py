@@ -12,6 +12,7 @@ from redrive.insight.health.causes import BEHIND_HANG_US, CauseFinder, gate_of
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
@@ -64,8 +65,9 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     blocked_keys = list(_blocked_keys(tx, now, view))
     dead_heads = {head.seq: (key, head) for key, head in blocked_keys if head.condition is None}
     owners, withdrawn = reserving_replays(tx, dead_heads), find_withdrawn(tx, dead_heads)
+    options = find_recovery_options(tx, dead_heads)
     for seq, (key, head) in dead_heads.items():
-        queue = KeyQueue(seq, key.key_id, key.name, Count(key.size), owners.get(seq), is_withdrawn=seq in withdrawn)
+        queue = KeyQueue(seq, key.key_id, key.name, Count(key.size), owners.get(seq), seq in withdrawn, options[seq])
         blockers.add(finder.of_sequence(queue, head), queue.behind)
     obstacles = [
         Obstacle(

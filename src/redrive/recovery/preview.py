@@ -15,14 +15,24 @@ from redrive.access.lookup import MAX_LISTED as MAX_LISTED
 from redrive.domain.actor import Actor, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
-from redrive.domain.handlers import executor_of, runs_user_code
+from redrive.domain.handlers import executor_of
 from redrive.domain.outcome import Category
-from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason, is_retryable
+from redrive.domain.recovery import (
+    CORRECTION_KEY_PREFIX,
+    MAX_GENERATIONS,
+    ExclusionReason,
+    RecoveryOption,
+    ReplayEligibility,
+    detects_duplicates,
+    exclusion_reason,
+    recovery_option,
+)
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
+from redrive.ledger.queries.ambiguity import EffectAssessment, assess_effects
 from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
     NO_DESTINATION_LABEL,
@@ -43,6 +53,7 @@ from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks, resume_commands
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
+from redrive.recovery.renewals import count_replays
 from redrive.recovery.task_duplicates import TaskDuplicates
 
 MAX_PLAN_SIZE: Final = 1_000_000
@@ -354,8 +365,8 @@ class PreviewBuilder:
         self.chord_members = 0
         self.withdrawn: dict[int, ExclusionReason] = {}
         """The withdrawn deliveries of the current page, by seq."""
-        self.only_raised: set[int] = set()
-        """Seqs of the current page's jobs for which ``ReplayEligibility.only_raised`` is true."""
+        self.assessments: dict[int, EffectAssessment] = {}
+        """The current page's jobs whose recovery option depends on their attempts, by seq."""
         self.retryable = self.retryable_left_out = self.last_replay = 0
         self.spent_ids: list[str] = []
         """IDs of the deliveries that have reached the replay limit, up to one more than a command lists."""
@@ -414,10 +425,8 @@ class PreviewBuilder:
             self.tx, [seq for seq, dead_letter in page if dead_letter.destination in self.queues]
         )
         self._load_tasks()
-        self.only_raised = {seq for seq, dead_letter in page if dead_letter.ambiguity == Ambiguity.EXCEPTION}
-        if self.only_raised:
-            not_retried = self.tx.rows(sql("redrive_not_retried"), (int_array(self.tx, self.only_raised),))
-            self.only_raised -= {seq for (seq,) in not_retried}
+        raised = [seq for seq, view in page if view.ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT)]
+        self.assessments = assess_effects(self.tx, raised) if raised else {}
         self.withdrawn = find_withdrawn(self.tx, seqs)
         replay_counts = self._replay_counts(page)
         for seq, dead_letter in page:
@@ -436,20 +445,15 @@ class PreviewBuilder:
             duplicates.load_page(self.tx, self.now, self.ignored_replay, find(self.tx, self.imported))
 
     def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
-        """Count earlier replays of the deliveries that may have reached the replay limit, or their last replay.
-
-        A replay does not count if it was halted or ended before the delivery was attempted.
-        """
+        """Count earlier replays of the deliveries that may have reached the replay limit, or their last replay."""
         candidate_seqs = [
             seq
             for seq, dead_letter in page
-            if dead_letter.generation >= min(self.selection.generations, MAX_GENERATIONS - 1) or seq in self.imported
+            if dead_letter.generation >= min(self.selection.generations, MAX_GENERATIONS - 1)
+            or seq in self.imported
+            or dead_letter.key.startswith(CORRECTION_KEY_PREFIX)
         ]
-        if not candidate_seqs:
-            return {}
-        return dict.fromkeys(candidate_seqs, 0) | dict(
-            self.tx.rows(sql("redrive_returns"), (int_array(self.tx, candidate_seqs),))
-        )
+        return count_replays(self.tx, candidate_seqs)
 
     def _add_not_dead(self) -> None:
         """Count the explicitly listed deliveries that are not dead letters."""
@@ -551,15 +555,16 @@ class PreviewBuilder:
             ),
             served=not self.served_routes
             or (executor_of(dead_letter.handler), dead_letter.envelope_version) in self.served_routes,
-            recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
-            only_raised=seq in self.only_raised,
+            recognised=detects_duplicates(dead_letter.handler, dead_letter.ambiguity),
+            ambiguity=dead_letter.ambiguity,
+            attempts=self.assessments[seq].attempts if seq in self.assessments else (),
             obstacle=self.withdrawn.get(seq),
         )
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, seq, dead_letter, imported)
         facts = self._adjust(facts, seq, dead_letter)
-        retryable = is_retryable(facts, policy)
+        retryable = recovery_option(facts, policy) is RecoveryOption.INCLUDE_RETRYABLE
         include_as_retry = retryable and self.selection.include_retryable
         exclusion = exclusion_reason(
             facts,

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
+from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
 from redrive.worker import scopes
@@ -166,6 +167,7 @@ async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | No
             raise RuntimeError("the hook raised StopIteration") from exc
         return finish(value) if inspect.isawaitable(value) else None
 
+    token = RUNNING_HOOK.set(name_of(hook))
     try:
         async with asyncio.timeout(timeout_s) as timeout:
             with scopes.task_scope():
@@ -180,4 +182,6 @@ async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | No
             raise
         _log.error("%s hook %s %s", kind, name_of(hook), "timed out" if timeout.expired() else "raised", exc_info=exc)
         return exc
+    finally:
+        RUNNING_HOOK.reset(token)
     return None

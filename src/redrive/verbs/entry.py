@@ -190,7 +190,8 @@ class VerbsMixin(ReportsWrongTypes):
 
         Raises:
             PayloadInvalid: The payload does not match the task's parameters. The dead letter stays open.
-            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false.
+            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false. Also raised in a job or hook
+                if the unchanged payload has failed in three replays, and there is no evidence of a fix.
             NotFound: The delivery is not an open dead letter.
         """
         context = create_context(self, actor, _optional(tenant, "tenant"))

@@ -27,7 +27,7 @@ TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
 NOT_RETRIED: Final = Permanent(Category.HANDLER_ERROR)
-"""The signal for an exception that ``retry_on`` does not list."""
+"""The signal for an exception that ``retry_on`` does not list. Its category leaves the job's effect in doubt."""
 _LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 

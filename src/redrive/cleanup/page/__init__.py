@@ -142,7 +142,8 @@ def _render_next_step(dead_tenants: list[TenantView]) -> str:
         f"        <p>{tenant.remaining:,} of its rows remain: {escape(tenant.problem or 'its attempts failed')}.</p>\n"
         f"        <ol><li>Inspect the attempts: <code>redrive show {tenant.delivery}</code></li>\n"
         "        <li>Fix the cause, then check: <code>redrive sweep check</code></li>\n"
-        f"        <li>Try again: <code>redrive recover {tenant.delivery} --include-retryable --reason TEXT</code>"
+        # A partition commits its progress with each batch, so it is safe to run again after any failure.
+        f"        <li>Try again: <code>redrive recover {tenant.delivery} --allow-in-doubt --reason TEXT</code>"
         "</li></ol>\n      </div>\n"
     )
 

@@ -17,12 +17,13 @@ from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
-from redrive.domain.effect import EffectVerdict
+from redrive.domain.effect import EffectVerdict, only_raised_unlisted
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, Conflict
+from redrive.ledger.queries.ambiguity import attempt_evidence
 from redrive.process.dry_run import describe_change
 
 if TYPE_CHECKING:
@@ -298,7 +299,8 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
     if view.effect == EffectVerdict.APPLIED:
         hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
         raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
-    if view.effect == EffectVerdict.IN_DOUBT and not doubts_settled:
+    attempts = map(attempt_evidence, session.operations.attempts(view.id))
+    if view.effect == EffectVerdict.IN_DOUBT and not (doubts_settled or only_raised_unlisted(view.ambiguity, attempts)):
         hint = "check with the receiver first, then pass --allow-in-doubt"
         raise Conflict(f"delivery {view.id} may have taken effect", param="id", hint=hint)
     if session.out.is_table:

@@ -33,6 +33,7 @@ from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
+from redrive.domain.recovery import RecoveryOption
 from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import ExplanationInput, last_result, request_count
 from redrive.insight.reasons import StateReason
@@ -60,8 +61,9 @@ def known(session: CliSession, delivery: str) -> ExplanationInput:
         if is_waiting
         else ()
     )
+    option = RecoveryOption.in_command(session.insight.explain(delivery).command)
     return ExplanationInput(
-        view, attempts, entries, operations.destination_names(), session.now(), has_worker, pauses, reasons
+        view, attempts, entries, operations.destination_names(), session.now(), has_worker, pauses, reasons, option
     )
 
 

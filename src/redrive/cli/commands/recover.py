@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -26,12 +28,14 @@ from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.domain.gates import Rate
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.errors import RedriveError
 from redrive.verbs.selection import select_recovery
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
+    from redrive.recovery.preview import Selection
     from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 Subjects = Annotated[
@@ -77,7 +81,9 @@ def recover(
     of both and asks for confirmation. Without --reason, stops after the preview. Returns once the recovery has started,
     and workers do the rest.
 
-    The ID of a failure group stands for its filters and --include-retryable.
+    On a terminal, first asks whether to include deliveries that may have partly run. With --yes or --dry-run, and in
+    scripts, only --include-retryable and --allow-in-doubt include them. The ID of a failure group stands for its
+    filters and --include-retryable.
 
     Exits with 8 if the replay awaits approval, and with 5 if matching deliveries were left out.
 
@@ -89,6 +95,8 @@ def recover(
     if reason is not None:
         check_reason(reason)
     preview = recoveries.preview(selection, **arguments)
+    if output.can_ask and not (yes or dry_run):
+        selection, preview = _offer_in_doubt(session, selection, preview, partial(recoveries.preview, **arguments))
     if output.is_table:
         is_starting = reason is not None and not dry_run and preview.has_effect and preview.refusal is None
         _print_preview(session, preview, selection.filter.handler, is_starting=is_starting)
@@ -115,6 +123,25 @@ def recover(
     if result.replay is not None and result.replay.awaits_approval:
         return 8
     return 5 if result.left_out or result.newly_dead else 0
+
+
+def _offer_in_doubt(
+    session: CliSession, selection: Selection, preview: RecoveryPreview, refresh: Callable[[Selection], RecoveryPreview]
+) -> tuple[Selection, RecoveryPreview]:
+    """Ask whether to include the dead letters that may have taken effect, starting with the safer ones."""
+    if count := preview.replay.retryable_left_out:
+        if not session.out.ask(f"include {plural(count, 'job')} that may have partly run before raising an exception?"):
+            return selection, preview
+        selection = replace(selection, include_retryable=True)
+        preview = refresh(selection)
+    count = preview.replay.left_out.get(ExclusionReason.IN_DOUBT, 0)
+    if count and session.out.ask(
+        f"{plural(count, 'delivery')} may have run partly or fully, and a replay can repeat side effects such as a "
+        "payment; have you checked that a second run is safe?"
+    ):
+        selection = replace(selection, doubts_settled=True)
+        preview = refresh(selection)
+    return selection, preview
 
 
 def _question(preview: RecoveryPreview) -> str:

@@ -12,6 +12,7 @@ from redrive.cli.bulk import Ids, confirm_and_apply, select
 from redrive.cli.command import Yes, command
 from redrive.cli.filters import LIST_FILTERS, common_filter
 from redrive.cli.session import CliSession
+from redrive.domain.recovery import RecoveryOption
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 
@@ -60,11 +61,11 @@ def _suggest_recover(session: CliSession, options: dict[str, Any]) -> None:
         parameter.option(options[parameter.field]) for parameter in PARAMETERS if options[parameter.field] is not None
     )
     with suppress(InvalidInput):  # a token for several tenants can search only one at a time
-        if (
-            filter_args
-            and session.operations.dead_letters(DeadLetterFilter(**common_filter(session, options)), limit=1).items
-        ):
-            filter_args += " --include-retryable"
+        filters = DeadLetterFilter(**common_filter(session, options))
+        for newest in session.operations.dead_letters(filters, limit=1).items if filter_args else ():
+            option = RecoveryOption.in_command(session.insight.explain(newest.delivery).command)
+            check = "check that a second run is safe, then " if option is RecoveryOption.ALLOW_IN_DOUBT else ""
             session.out.note(
-                f"matching dead letters are not retried; to include them, run: redrive recover {filter_args}"
+                f"matching dead letters are not retried; to include them, {check}run: "
+                f"redrive recover {filter_args}{option or RecoveryOption.INCLUDE_RETRYABLE}"
             )

@@ -184,6 +184,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         options=[
             *(selection.deliveries or options(visit, _query(visit))),
             *(["--include-retryable"] if replay.retryable else []),
+            *(["--allow-in-doubt"] if choices.with_unknown and not preview.has_effect else []),
         ],
     )
 

@@ -78,6 +78,11 @@ class Backlog:
         self.repeated_since_at = min((at for count in counts if (at := count.repeated_since_at)), default=None)
         self.seq = max(count.newest_seq for count in counts)
 
+    def sample_dead(self) -> set[int]:
+        """Return the seqs of the oldest and newest dead letters. Reading every one's attempts would be too slow."""
+        seqs = [seq for count in self.counts for seq in (count.oldest_dead_seq, count.newest_dead_seq) if seq]
+        return {min(seqs), max(seqs)} if seqs else set()
+
 
 class TenantFailures(NamedTuple):
     """One tenant's part of a handler's group, and the time of its last known success with that handler, or 0."""

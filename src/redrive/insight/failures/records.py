@@ -116,7 +116,7 @@ class FailureGroup(Record):
     example: str
     """The ID of the newest delivery. In a stuck group, a hanging or overdue delivery."""
     in_doubt: bool = False
-    """Whether every dead letter is a job that may have taken effect, and that only ``--allow-in-doubt`` selects."""
+    """Whether the oldest and newest dead letters may have taken effect, and need ``--allow-in-doubt``."""
     partial: bool = False
     """Whether other deliveries succeeded while these failed."""
     succeeded_at: int | None = None

@@ -12,6 +12,7 @@ from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.domain.pools import is_django_queue
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import (
@@ -38,6 +39,7 @@ from redrive.insight.failures.records import (
 )
 from redrive.insight.health import stuck_tenants
 from redrive.insight.health.stuck_tenants import StuckReason, StuckTenant
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures
 from redrive.ledger.stats.backlog import unusable_destinations
@@ -292,6 +294,7 @@ def _describe(
     workers = failures.versioned_workers(tx, now) if groups else []
     has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
     unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
+    options = find_recovery_options(tx, {seq for group in groups for seq in group.backlog.sample_dead()})
     version_of = cache(partial(failures.worker_version, tx))
     find_destination = cache(partial(destinations.find, tx))
 
@@ -347,7 +350,7 @@ def _describe(
             trend=trend_of(series),
             series=series,
             example=example,
-            in_doubt=not is_webhook and 0 < backlog.dead == sum(count.in_doubt for count in backlog.counts),
+            in_doubt={options[seq] for seq in backlog.sample_dead()} == {RecoveryOption.ALLOW_IN_DOUBT},
             partial=group.partial,
             succeeded_at=group.succeeded_at,
             tested_at=group.tested_at,

@@ -11,12 +11,14 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.handlers import ALERT, WEBHOOK, executor_of, is_reported_error
 from redrive.domain.identity import to_text
+from redrive.domain.recovery import RecoveryOption
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup
 from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseScope, sole_tenant
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import ABSENT, Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
@@ -80,14 +82,17 @@ def add_dead_letters(
     grouped, remaining = sum(group.size for group in groups), total.count
     is_capped = grouped == cap
     has_acknowledged = not is_capped and (total.more or total.count > grouped)
-    for group in groups if is_exhaustive else groups[:_MAX_LISTED]:
+    listed = groups if is_exhaustive else groups[:_MAX_LISTED]
+    options = _find_options(tx, listed)
+    for group in listed:
         scope = CauseScope("handler", group.handler) if group.handler else everything
         if group.destination:
             scope = CauseScope("destination", group.destination, group.owner)
         count = Count(group.size, is_capped)
         tenants = [group.tenant] if group.tenant and not (is_capped or group.destination) else []
         since = f" --since {format_iso(group.failed_at)}" if has_acknowledged else ""
-        describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures)
+        option = options.get(bytes(group.newest_id), RecoveryOption.NONE)
+        describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, option)
         cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=str(group.filters))
         blockers.add(cause, count, to_text("dlv", bytes(group.newest_id)), tenants)
         remaining -= group.size
@@ -117,8 +122,20 @@ def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool)
     return list(map(DeadGroup._make, tx.rows(sql("letters_unacknowledged"), params)))
 
 
+def _find_options(tx: Tx, groups: Sequence[DeadGroup]) -> dict[bytes, RecoveryOption]:
+    """Return the recovery option of each failure's newest dead letter, by delivery ID."""
+    delivery_ids = b"".join(bytes(group.newest_id) for group in groups if group.handler)
+    ids_by_seq: dict[int, bytes] = dict(tx.rows(sql("successor_seqs"), (delivery_ids,))) if delivery_ids else {}
+    return {bytes(ids_by_seq[seq]): option for seq, option in find_recovery_options(tx, ids_by_seq).items()}
+
+
 def _describe_group(
-    group: DeadGroup, count: Count, tenant: str | None, since: str, failures: Sequence[FailureGroup]
+    group: DeadGroup,
+    count: Count,
+    tenant: str | None,
+    since: str,
+    failures: Sequence[FailureGroup],
+    option: RecoveryOption,
 ) -> Wording:
     if not group.handler:
         remedy = "recover or acknowledge each endpoint's dead letters; list the endpoints"
@@ -131,7 +148,7 @@ def _describe_group(
     cause = f"raised {group.error}" if group.error else describe_failure(group.category, group.status, group.handler)
     filters = group.filters
     commands = (failure.cancel_command or failure.recover_command for failure in failures if failure.filters == filters)
-    command = next(commands, None) or f"redrive recover {_options(filters)}"
+    command = next(commands, None) or f"redrive recover {_options(filters)}{option}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"
     check = ", check that a second run is safe" if "--allow-in-doubt" in command else ""
     return Wording(

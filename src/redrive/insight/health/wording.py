@@ -10,6 +10,7 @@ from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import WITHHELD, runs_user_code
 from redrive.domain.internal import JOB_TYPE_ADVICE, NO_OWNER, destination_arguments, release_command
 from redrive.domain.ordering import is_sequence
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
 from redrive.domain.watch import StallReason
@@ -193,15 +194,12 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
         return Wording(
             summary, "it cannot be replayed, so cancel it", f"redrive cancel {head.delivery} --reason withdrawn"
         )
-    option = " --include-retryable" if runs_user_code(head.handler) else ""
+    option = queue.recovery_option or (RecoveryOption.INCLUDE_RETRYABLE if runs_user_code(head.handler) else "")
     command = f"redrive recover {head.delivery}{option} --reason fixed"
     if is_disabled:
-        command = f"redrive recover --destination {head.destination} --resume --reason fixed"
-    return Wording(
-        summary,
-        "cancel the dead letter, or fix its cause and recover it",
-        command,
-    )
+        command = f"redrive recover --destination {head.destination}{queue.recovery_option} --resume --reason fixed"
+    check = ", check that a second run is safe" if option is RecoveryOption.ALLOW_IN_DOUBT else ""
+    return Wording(summary, f"cancel the dead letter, or fix its cause{check} and recover it", command)
 
 
 def awaits_replay(subject: str, replay: RedriveView) -> Wording:

@@ -47,6 +47,11 @@ def record_transitions(
     tx.many(sql("transition_insert"), entries)
 
 
+def record_repeat(tx: Tx, now: int, seq: int, original_id: str, replays: int) -> None:
+    """Record that a correction has its original's payload, and the number of replays that it inherits."""
+    tx.run(sql("redrive_inherit"), (seq, now, original_id, replays))
+
+
 def record_resent(tx: Tx, now: int, original_id: str, copy_id: str, actor: str, reason: str) -> None:
     """Link a delivery to its copy, unless ledger retention has deleted the delivery."""
     tx.post(sql("resend_note"), (from_text("dlv", original_id), now, copy_id, actor, reason))

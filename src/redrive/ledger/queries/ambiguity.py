@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import groupby
 from operator import itemgetter
@@ -19,9 +19,11 @@ from redrive.domain.effect import (
     is_only_unavailable,
 )
 from redrive.domain.outcome import SUCCESS, Flag
+from redrive.domain.recovery import RecoveryOption, ReplayEligibility, detects_duplicates, recovery_option
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, TimelineEntry
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Row, Tx
+from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tx import Row, Tx, int_array
 
 View = TypeVar("View", DeliveryView, DeadLetterView)
 CONFIRMED: Final = "confirmed"
@@ -43,6 +45,11 @@ class EffectAssessment(NamedTuple):
     ambiguity: Ambiguity | None
 
     @property
+    def attempts(self) -> list[AttemptRecord]:
+        """The fields of the attempts that determine the effect."""
+        return [AttemptRecord._make(row[1:8]) for row in self.rows]
+
+    @property
     def ambiguous(self) -> bool:
         """Whether another attempt could duplicate an unconfirmed effect."""
         return self.ambiguity not in (None, Ambiguity.IDEMPOTENT)
@@ -51,7 +58,7 @@ class EffectAssessment(NamedTuple):
     def needs_warning(self) -> bool:
         """Whether to warn before an automatic retry. An outage of plain 503 responses needs no warning."""
         if self.ambiguity is Ambiguity.ERROR_RESPONSE:
-            return not is_only_unavailable(AttemptRecord._make(row[1:8]) for row in self.rows)
+            return not is_only_unavailable(self.attempts)
         return self.ambiguous
 
 
@@ -69,6 +76,19 @@ def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
         history = tuple(tuple(row[1:8]) for row in rows)
         assessments[seq] = EffectAssessment(rows, *classify(history, seq in reported_seqs, seq in imported_seqs))
     return assessments
+
+
+def find_recovery_options(tx: Tx, seqs: Collection[int]) -> dict[int, RecoveryOption]:
+    """Return, by seq, the option with which ``recover`` includes each dead letter."""
+    options = dict.fromkeys(seqs, RecoveryOption.NONE)
+    assessments = assess_effects(tx, list(options)) if options else {}
+    in_doubt = [seq for seq, assessment in assessments.items() if assessment.ambiguity is not None]
+    for seq, handler, version in tx.rows(sql("redrive_policies"), (int_array(tx, in_doubt),)) if in_doubt else ():
+        _, verdict, ambiguity = assessment = assessments[seq]
+        recognised = detects_duplicates(handler, ambiguity)
+        facts = ReplayEligibility(verdict, 0, recognised=recognised, ambiguity=ambiguity, attempts=assessment.attempts)
+        options[seq] = recovery_option(facts, load_policy(tx, version))
+    return options
 
 
 def _classify(history: Sequence[Row], late_success: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:

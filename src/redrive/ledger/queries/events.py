@@ -11,7 +11,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import HTTP_JOB_PREFIX
 from redrive.domain.identity import to_text, webhook_delivery_id
 from redrive.domain.internal import OWN_EVENT_PREFIX
-from redrive.domain.recovery import ExclusionReason
+from redrive.domain.recovery import CORRECTION_KEY_PREFIX, ExclusionReason
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
 from redrive.ledger.queries.filters import (
@@ -27,8 +27,6 @@ from redrive.ledger.tables.destinations import is_endpoint
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
-_CORRECTION: Final = "redrive/corrected/"
-"""Key prefix of a corrected event, which is meant for one destination only."""
 
 
 class MatchingEvent(NamedTuple):
@@ -74,7 +72,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
-        sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
+        sa.func.substr(e.event_key, 1, len(CORRECTION_KEY_PREFIX)) != CORRECTION_KEY_PREFIX,
         job_count.correlate(event).scalar_subquery() == 0,
         *event_id_clauses(filters),
         *event_type_clauses(tx, e.event_type, filters),

@@ -93,7 +93,8 @@ def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.Colum
     may_have_acted = sa.or_(
         response_lost,
         sa.and_(
-            candidate.c.outcome == OutcomeKind.RETRYABLE.value, candidate.c.category == Category.HANDLER_ERROR.value
+            candidate.c.outcome.in_([OutcomeKind.RETRYABLE.value, OutcomeKind.PERMANENT.value]),
+            candidate.c.category == Category.HANDLER_ERROR.value,
         ),
         candidate.c.status.in_(sorted(AMBIGUOUS_STATUSES - GATEWAY_STATUSES)),
     )

@@ -36,6 +36,7 @@ _TRANSITION_TEXT: Final = {
     "withdrawn": "returned to the dead-letter queue without an attempt{by_actor}{reason_text}",
     "discarded": "closed{by_actor} without another attempt{reason_text}",
     "corrected": "corrected{by_actor}{reason_text}; the new delivery is {category}",
+    "repeats": "has the same payload as {category}, and counts as a replay of it",
     "resend": "created in resend {category}{by_actor}{reason_text}",
     "copy_of": "a copy of {category}{by_actor}{reason_text}",
     "resent": "sent again as {category}{by_actor}{reason_text}",

@@ -125,7 +125,7 @@ CROSS JOIN json_each((
 
 -- name: failures_count (postgres)
 -- Count the given deliveries that are waiting after a failure or are open dead letters, as failures.FailureCount.
--- Flag 128 marks a snooze, and 256 a final failure. s.attempt includes a running attempt (disposition 1).
+-- Flag 128 marks a snooze. s.attempt includes a running attempt (disposition 1).
 -- A snooze with a status is a running duplicate, which counts as a failure.
 -- $1 JSON array of seqs $2 now $3 width of a time bucket $4 failures from which a delivery counts as repeated
 WITH failed AS MATERIALIZED (
@@ -139,8 +139,6 @@ WITH failed AS MATERIALIZED (
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
          s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
-         s.disposition = 4 AND s.ambiguous = 1
-           AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
@@ -176,7 +174,8 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked)::bigint, task, event_type, count(*) FILTER (WHERE is_in_doubt)
+       sum(blocked)::bigint, task, event_type,
+       min(seq) FILTER (WHERE died_at IS NOT NULL), max(seq) FILTER (WHERE died_at IS NOT NULL)
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
@@ -192,8 +191,6 @@ WITH failed AS MATERIALIZED (
               ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
          s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
-         s.disposition = 4 AND s.ambiguous = 1
-           AND (s.max_attempts = 1 OR a.flags & 256 <> 0 OR a.outcome = 'unknown') AS is_in_doubt,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
@@ -225,7 +222,8 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
        count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked), task, event_type, count(*) FILTER (WHERE is_in_doubt)
+       sum(blocked), task, event_type,
+       min(seq) FILTER (WHERE died_at IS NOT NULL), max(seq) FILTER (WHERE died_at IS NOT NULL)
 FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 

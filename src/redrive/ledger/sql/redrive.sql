@@ -445,18 +445,37 @@ SELECT a.seq, count(DISTINCT a.generation) FROM json_each(?1) j CROSS JOIN attem
 WHERE a.generation > 0
 GROUP BY a.seq
 
--- name: redrive_not_retried (postgres)
--- Which of these jobs raised an exception that retry_on excludes, or failed in a handler that never retries
--- (Flag.FINAL). $1 seqs
-SELECT a.seq FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (
-  SELECT a.seq FROM {schema}.attempt a
-  WHERE a.seq = j.seq AND ((a.outcome = 'permanent' AND a.category = 'handler_error') OR a.flags & 256 <> 0)
-  LIMIT 1) AS a
+-- name: redrive_inherited (postgres)
+-- The replays that each of these corrections has inherited, if its payload is unchanged. $1 seqs
+SELECT j.seq, t.amount FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT t.amount FROM {schema}.transition t WHERE t.seq = j.seq AND t.kind = 'repeats' LIMIT 1) AS t
 
--- name: redrive_not_retried (sqlite)
-SELECT a.seq FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
-WHERE (a.outcome = 'permanent' AND a.category = 'handler_error') OR a.flags & 256 <> 0
+-- name: redrive_inherited (sqlite)
+SELECT t.seq, t.amount FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j.value WHERE t.kind = 'repeats'
+
+-- name: redrive_inherit
+-- Record that a correction has the payload of the dead letter that it replaces.
+-- $1 the correction's seq $2 now $3 the dead letter's delivery ID $4 replays so far, including the correction
+INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, amount)
+VALUES ($1::bigint, $2::bigint, 'repeats', 0, 0, $3::text, $4::bigint)
+
+-- name: redrive_open_letters (postgres)
+-- The seq, destination and time of these deliveries' open dead letters. $1 seqs
+SELECT j.seq, x.destination, x.died_at FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (
+  SELECT x.destination, x.died_at FROM {schema}.dead_letter x WHERE x.seq = j.seq AND x.state || '' = 'open' LIMIT 1) AS x
+
+-- name: redrive_open_letters (sqlite)
+SELECT x.seq, x.destination, x.died_at FROM json_each(?1) j CROSS JOIN dead_letter x ON x.seq = j.value
+WHERE +x.state = 'open'
+
+-- name: redrive_policies (postgres)
+-- The seq, handler and policy version of each delivery. $1 seqs
+SELECT j.seq, d.handler, d.policy_version FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT d.handler, d.policy_version FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
+
+-- name: redrive_policies (sqlite)
+SELECT d.seq, d.handler, d.policy_version FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
 
 -- name: redrive_has
 -- The replay in which a delivery is pending: its ID, its state and the reason for that state. $1 seq $2 now

@@ -16,10 +16,12 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, to_text
 from redrive.domain.pools import handler_names
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import load
@@ -122,6 +124,7 @@ class KeyQueue(NamedTuple):
     replay: RedriveView | None = None
     """The replay for which that delivery, a dead letter, is reserved."""
     is_withdrawn: bool = False
+    recovery_option: RecoveryOption = RecoveryOption.NONE
 
 
 class ReplayKey(NamedTuple):
@@ -293,7 +296,12 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
         tx, [seq for seq in seqs if seq not in owners or owners[seq].state is not ReplayState.RELEASING]
     )
     withdrawn = find_withdrawn(tx, [queue.seq for queue in queues])
-    stopped = [queue._replace(is_withdrawn=queue.seq in withdrawn) for queue in queues if queue.seq not in owners]
+    options = find_recovery_options(tx, [queue.seq for queue in queues])
+    stopped = [
+        queue._replace(is_withdrawn=queue.seq in withdrawn, recovery_option=options[queue.seq])
+        for queue in queues
+        if queue.seq not in owners
+    ]
     if reserved := {queue.key_id: queue for queue in queues if queue.seq in owners}:
         for key_id, waiting in tx.rows(sql("reservations_waiting"), (int_array(tx, reserved), _MAX_COUNTED)):
             if waiting:

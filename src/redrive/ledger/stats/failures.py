@@ -65,8 +65,8 @@ class FailureCount(NamedTuple):
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
     event_type: str | None = None
-    in_doubt: int = 0
-    """Number of those in ``dead`` that may have taken effect, and whose policy did not retry their last failure."""
+    oldest_dead_seq: int | None = None
+    newest_dead_seq: int | None = None
 
 
 class Success(NamedTuple):
@@ -119,8 +119,10 @@ def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
     rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
     return [
-        FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task, event_type, in_doubt))
-        for *row, blocked, task, event_type, in_doubt in rows
+        FailureCount._make(
+            (*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked, task, event_type, oldest_dead, newest_dead)
+        )
+        for *row, blocked, task, event_type, oldest_dead, newest_dead in rows
     ]
 
 

@@ -133,7 +133,10 @@ class Transition(NamedTuple):
     fence: int
     category: str | None
     amount: int | None = None
-    """In microseconds, the extension (``age_extended``), due time (``rescheduled``) or deadline (``replaces``)."""
+    """In microseconds, the extension (``age_extended``), due time (``rescheduled``) or deadline (``replaces``).
+
+    For ``repeats``, the number of inherited replays.
+    """
 
 
 class RuleViolation(NamedTuple):

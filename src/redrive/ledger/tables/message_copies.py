@@ -14,6 +14,7 @@ from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.domain.message_copy import COPY_VERSION, bullmq_job_key, copy_message
+from redrive.domain.payload import is_same_body
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.foreign_letters import ImportedQueue
@@ -76,8 +77,10 @@ def prepare(tx: Tx, now: int, original: Original, target: ImportedQueue, body: b
     if "routing_key" in (origin := message.origin or {}):  # the stored key may be an earlier configuration's guess
         message = replace(message, origin={**origin, "routing_key": imported.routing_key})
     is_celery_task = target.source == foreign_letters.CAPTURED
+    original_body = message.body
     if body is not None:
         message = correct_task(message, body) if is_celery_task else replace(message, body=body)
+    replays = imported.replays if is_same_body(message.body, original_body) else 0
     delivery_id = secrets.token_bytes(16)
     message = copy_message(
         message,
@@ -101,7 +104,7 @@ def prepare(tx: Tx, now: int, original: Original, target: ImportedQueue, body: b
         envelope_version=CAPTURED_VERSION if is_celery_task else COPY_VERSION,
         key_text=original.key,
     )
-    return PreparedCopy(delivery, message, original.id, original.seq, imported.replays if body is None else 0)
+    return PreparedCopy(delivery, message, original.id, original.seq, replays)
 
 
 def record_lineage(tx: Tx, seq: int, copy: PreparedCopy) -> None:
