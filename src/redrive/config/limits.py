@@ -49,6 +49,7 @@ LIMIT_OPTIONS: Final = options_of(
         "Action when too many deliveries are waiting: ``refuse`` new ones, or accept and ``flag`` them.",
         default_text='``"refuse"``',
     ),
+    exempt=Option(boolean, 'Whether a named tenant or destination inherits nothing from ``"*"``.'),
 )
 
 
@@ -102,8 +103,21 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
                     hint=f"for example [limits.{kind}.acme]",
                 )
             gate = Gate(_KINDS[kind], check_label(name, f"limits.{kind}"))
+            if gate.kind is GateKind.HANDLER and "tenant" in values:
+                limits |= _parse_tenant_limits(f"{location}.tenant", name, values["tenant"])
+                if not (values := {key: value for key, value in values.items() if key != "tenant"}):
+                    continue
             limits[gate] = _parse_limit(location, gate, values)
     return limits
+
+
+def _parse_tenant_limits(location: str, handler: str, table: object) -> dict[Gate, Limit]:
+    """Parse a handler's limits for single tenants."""
+    if not isinstance(table, Mapping) or not all(isinstance(values, Mapping) for values in table.values()):
+        hint = f'for example [{location}."*"]'
+        raise InvalidInput(f"{location} must contain a table for each tenant", param="limits", hint=hint)
+    gates = {name: Gate.for_tenant(check_label(name, location), handler=handler) for name in table}
+    return {gate: _parse_limit(f"{location}.{name}", gate, table[name]) for name, gate in gates.items()}
 
 
 def validate_limits(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
@@ -147,9 +161,8 @@ def build_limit(
     when_full: Any = None,
 ) -> Limit:
     """Build a limit from configuration or command-line values. Raises :class:`InvalidInput`."""
-    return _read_limit(
-        dict(zip(LIMIT_OPTIONS, (rate, burst, concurrency, weight, max_waiting, when_full), strict=True))
-    )
+    values = (rate, burst, concurrency, weight, max_waiting, when_full)
+    return _read_limit(dict(zip(LIMIT_OPTIONS, values, strict=False)))
 
 
 def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
@@ -184,4 +197,6 @@ def format_limit(limit: Limit) -> str:
         parts.append(f"weight {limit.weight}")
     if limit.max_waiting is not None:
         parts.append(f"at most {limit.max_waiting:,} waiting, then {limit.when_full.label}")
+    if limit.exempt:
+        parts.append("exempt")
     return ", ".join(parts) or "none"

@@ -1,8 +1,11 @@
 """Limits on claiming due deliveries: rates, concurrency, blocks, pauses and circuit breakers.
 
-A *gate* is the scope of a limit. Rate limits use GCRA (the generic cell rate algorithm, ITU-T I.371), which stores only
-the time at which the bucket will be full again. At most ``burst + rate * t`` attempts start in any ``t`` seconds across
-all workers, because the ledger updates the bucket when it grants a lease.
+A *gate* is the scope of a limit. A scope named ``*`` is a *template*, whose limits each tenant or webhook destination
+inherits separately.
+
+Rate limits use GCRA (the generic cell rate algorithm, ITU-T I.371), which stores only the time at which the bucket will
+be full again. At most ``burst + rate * t`` attempts start in any ``t`` seconds across all workers, because the ledger
+updates the bucket when it grants a lease.
 """
 
 from __future__ import annotations
@@ -10,10 +13,12 @@ from __future__ import annotations
 import enum
 import hashlib
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from warnings import warn
 
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.quantities import parse_rate
 from redrive.domain.units import MINUTE, Microseconds, UnitWarning, looks_like_seconds
@@ -36,6 +41,12 @@ FULL_WITHIN_US: Final = 366 * 86_400_000_000
 """Maximum time that an empty bucket may take to refill."""
 CHUNK_S: Final = 0.05
 """Seconds' worth of tokens that a rate-limited worker waits for, to avoid frequent polling."""
+EACH: Final = "*"
+"""The name of a template."""
+_PAIR_SEPARATOR: Final = "\x1f"
+"""Joins a handler's name to a tenant's. Neither can contain a control character."""
+_UNCOVERED_TENANTS: Final = (DEFAULT_TENANT, ALERT_TENANT, EACH)
+"""The tenants that inherit nothing. A template is already the limit of a tenant that has the same name."""
 
 
 class GateKind(enum.IntEnum):
@@ -84,13 +95,54 @@ class Gate(NamedTuple):
 
     Identify a customer's webhook destination by its ID. A name selects a job destination or, if no job has used the
     name, a webhook destination of the ``default`` tenant.
+
+    The name ``*`` limits each tenant, or each webhook destination, separately. :meth:`for_tenant` can also narrow a
+    tenant's scope to one handler.
     """
 
     kind: GateKind
     name: str = ""
 
+    @staticmethod
+    def for_tenant(tenant: str, *, handler: str | None = None) -> Gate:
+        """Return the scope of a tenant's deliveries, or of those of one handler. ``tenant`` can be ``*``."""
+        return Gate(GateKind.TENANT, tenant if handler is None else f"{handler}{_PAIR_SEPARATOR}{tenant}")
+
+    @property
+    def handler(self) -> str | None:
+        """The handler to which a tenant's scope is narrowed, if any."""
+        return self.name.rpartition(_PAIR_SEPARATOR)[0] or None if self.kind is GateKind.TENANT else None
+
+    @property
+    def subject(self) -> str:
+        """The name without :attr:`handler`."""
+        return self.name if self.handler is None else self.name.rpartition(_PAIR_SEPARATOR)[2]
+
+    @property
+    def is_template(self) -> bool:
+        """Whether this is a ``*`` scope, from which others inherit."""
+        return self.kind in (GateKind.TENANT, GateKind.DESTINATION) and self.subject == EACH
+
+    @property
+    def template(self) -> Gate | None:
+        """The scope from which this one can inherit. Of the destinations, only those of webhooks do."""
+        if self.kind is GateKind.DESTINATION and self.name != EACH:
+            return Gate(self.kind, EACH)
+        is_covered = self.kind is GateKind.TENANT and self.subject not in _UNCOVERED_TENANTS
+        return Gate.for_tenant(EACH, handler=self.handler) if is_covered else None
+
     def __str__(self) -> str:
+        if self.handler is not None:
+            return f"handler {self.handler} for tenant {self.subject}"
         return "everything" if self.kind is GateKind.ALL else f"{self.kind.label} {self.name}"
+
+
+def inheriting_scopes(handler: str, destination: str, tenant: str) -> dict[Gate, Gate]:
+    """Map the scopes of a delivery that can inherit limits to their templates, as ``inheriting_scopes_1`` does."""
+    scopes = [Gate.for_tenant(tenant), Gate.for_tenant(tenant, handler=handler)]
+    if handler == WEBHOOK:
+        scopes.append(Gate(GateKind.DESTINATION, destination))
+    return {scope: template for scope in scopes if (template := scope.template)}
 
 
 class LiteralGate(Gate):
@@ -154,7 +206,10 @@ _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s"
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """The limits of one scope, such as a handler, destination or tenant. None means unlimited, or the default burst."""
+    """The limits of one scope, such as a handler, destination or tenant.
+
+    A rate, concurrency or ``max_waiting`` of None is inherited from the scope named ``*``, or else is unlimited.
+    """
 
     rate: Rate | None = None
     burst: int | None = None
@@ -162,6 +217,8 @@ class Limit:
     weight: int = 1
     max_waiting: int | None = None
     when_full: WhenFull = WhenFull.REFUSE
+    exempt: bool = field(default=False, repr=False)  # the representation is part of the digest
+    """Whether the scope inherits nothing."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.rate, Rate | None):
@@ -192,7 +249,20 @@ class Limit:
     @property
     def digest(self) -> str:
         """A hash of the limits, used to detect concurrent updates."""
-        return hashlib.sha256(repr(self).encode()).hexdigest()[:32]
+        return hashlib.sha256((repr(self) + " exempt" * self.exempt).encode()).hexdigest()[:32]
+
+    def inherited_from(self, template: Limit) -> Limit:
+        """Return the part of a template that applies to a scope with these limits of its own."""
+        if self.exempt:
+            return Limit()
+        has_rate, has_depth = self.rate is not None, self.max_waiting is not None
+        return Limit(
+            rate=None if has_rate else template.rate,
+            burst=None if has_rate else template.burst,
+            concurrency=template.concurrency if self.concurrency is None else None,
+            max_waiting=None if has_depth else template.max_waiting,
+            when_full=WhenFull.REFUSE if has_depth else template.when_full,
+        )
 
 
 def blocks_destination(outcome: Outcome) -> bool:

@@ -21,6 +21,7 @@ from redrive.insight.health.wording import format_time as format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
@@ -92,6 +93,7 @@ def explain_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> lis
 def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _RankedReason:
     """Express one of the health model's causes as a reason of a delivery of ``handler``."""
     gate = Gate(GateKind.HANDLER, handler) if cause.scope.kind == "pool" else gate_of(cause.scope)
+    gate = cause.limits.gate if cause.limits else gate
     code, words, until, age_stops = cause.code.reason_code, cause.describe(), FOREVER, False
     if cause.code is BlockerCode.BREAKER_OPEN and finder.limits[gate].breaker != Breaker.OPEN.label:
         code = "breaker_half_open"
@@ -101,7 +103,7 @@ def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _R
         until = max(cause.until_at or 0, now + _SOON_US)
     since_at = None if code in ("rate", "no_worker") else cause.since_at
     if cause.code is BlockerCode.CONCURRENCY:
-        since_at = finder.wording.oldest_start(gate)
+        since_at = finder.wording.oldest_start(inherited_gate(gate) if cause.is_inherited_limit else gate)
     text = words.summary if cause.code in _SELF_ENDING else str(words)
     reason = StateReason(code, text, since_at, cause.until_at, None if cause.code in _DELAYS else str(gate))
     return _RankedReason(until, _RANKS.get(cause.code, 2), reason, age_stops)

@@ -37,6 +37,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import describe_rejected_credential, destinations_sharing
 from redrive.ledger.limits.gate_names import ScopeFormatter, suggest_name
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
@@ -504,7 +505,7 @@ def _drains_evenly(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], main_re
     if main_reason.code not in _PROGRESSING_CODES or main_reason.over not in (None, *map(str, scopes)):
         return False
     return not any(
-        free_count == 0 and other not in scopes and other.kind is not gate.kind
+        free_count == 0 and scope_of(other) not in scopes and other.kind is not gate.kind
         for other, free_count in free_capacities(meter.tx, meter.now).items()
     )
 

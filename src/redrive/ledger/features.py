@@ -68,6 +68,10 @@ REPORTED_OUTCOMES: Final = Feature(
     "reported_outcomes", "0.9.0.dev1", "destinations that report outcomes", False, table=""
 )
 """Earlier workers cannot read such a destination's settings, and defer its jobs without using an attempt."""
+TENANT_CEILINGS: Final = Feature(
+    "tenant_ceilings", "0.10.0.dev1", "limits named * or for one tenant's use of a handler", True, table=""
+)
+"""Earlier workers ignore these limits on SQLite, and delete the configured ones that their own file lacks."""
 
 FEATURES: Final = (
     Feature(
@@ -126,6 +130,7 @@ FEATURES: Final = (
     DECLARED_SERVICES,
     SCHEMA_DRAFTS,
     REPORTED_OUTCOMES,
+    TENANT_CEILINGS,
 )  # fmt: skip
 
 

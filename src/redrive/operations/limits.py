@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -9,18 +10,22 @@ from typing import Any
 from redrive.access.declaration import operation
 from redrive.access.destination_gates import effective_gate
 from redrive.domain.actor import Role
-from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.gates import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state, gate_names, gates, service_limits
+from redrive.ledger.features import TENANT_CEILINGS
+from redrive.ledger.limits import destination_state, gate_names, gates, inheritance, service_limits
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.rollback import start_using
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 __all__ = ["GateView", "Limits"]
+_log = logging.getLogger("redrive")
 
 
 class Limits:
@@ -95,6 +100,8 @@ class Limits:
                 return gates.clear_limit(
                     tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
                 )
+            if _needs_current_workers(scope, new_limit):
+                start_using(tx, now, TENANT_CEILINGS)
             return gates.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
@@ -155,9 +162,15 @@ class Limits:
     @operation(Role.OPERATOR, "set limits")
     def apply(self, *, actor: str = "configuration") -> None:
         """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
-        self._ledger.transact_sync(
-            lambda tx, now: gates.apply_configured(tx, now, self._configured_by_id(tx), actor=actor)
-        )
+
+        def write(tx: Tx, now: int) -> None:
+            limits = self._configured_by_id(tx)
+            ceilings = [gate for gate, limit in limits.items() if _needs_current_workers(gate, limit)]
+            if len(load_rows(tx, ceilings)) < len(ceilings):
+                start_using(tx, now, TENANT_CEILINGS)
+            gates.apply_configured(tx, now, limits, actor=actor)
+
+        self._ledger.transact_sync(write)
 
     def _check_scope(self, gate: Gate, actor: str) -> None:
         """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
@@ -179,7 +192,7 @@ class Limits:
             return self._configured
         ids_by_name: dict[str, list[str]] = {}
         for row in destinations.list_destinations(tx, None):
-            if not is_id(row.name):  # another destination's ID keeps its own limit
+            if not is_id(row.name) and row.name != EACH:  # another destination's ID keeps its own limit
                 ids_by_name.setdefault(row.name, []).append(row.destination_id)
         resolved_limits: dict[Gate, Limit] = {}
         for gate, limit in self._configured.items():
@@ -192,6 +205,31 @@ class Limits:
             or gate.name not in ids_by_name
             or gate_names.is_job_destination(tx, gate.name)
         }
+
+
+def activate_stored_templates(ledger: Ledger) -> None:
+    """Take over the limits named ``*`` that an earlier release stored without enforcing them. Blocks."""
+
+    def find_templates(tx: Tx) -> list[Gate]:
+        is_recorded = any(name == TENANT_CEILINGS.name for name, *_ in tx.rows(sql("features_used")))
+        return [] if is_recorded else [gate for gate in inheritance.list_templates(tx) if _has_limit(tx, gate)]
+
+    def count_running_attempts(tx: Tx, now: int) -> None:
+        tx.rows(sql("gates_lock"))
+        for template in templates:
+            inheritance.refresh(tx, template)
+
+    if templates := ledger.read_sync(find_templates):
+        ledger.transact_sync(count_running_attempts)
+        try:
+            ledger.transact_sync(lambda tx, now: start_using(tx, now, TENANT_CEILINGS))
+        except Conflict:
+            names = ", ".join(map(str, templates))
+            _log.warning("the limits of %s can be exceeded until all workers run 0.10.0 or later", names)
+
+
+def _needs_current_workers(gate: Gate, limit: Limit) -> bool:
+    return not limit.empty and (gate.is_template or gate.handler is not None)
 
 
 def _has_limit(tx: Tx, gate: Gate) -> bool:

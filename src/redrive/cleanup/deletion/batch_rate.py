@@ -11,7 +11,9 @@ from redrive.domain.gates import Gate, GateKind, refilled_at, spend_tokens
 from redrive.domain.signals import Snooze
 from redrive.domain.units import SECOND
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits import inheritance
 from redrive.ledger.limits.gates import find_many, load_row, lock_rows
+from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.worker.context import Context
@@ -37,15 +39,22 @@ class BatchPacer:
             Gate(GateKind.ALL),
             Gate(GateKind.HANDLER, context.handler),
             Gate(GateKind.DESTINATION, context.destination),
-            Gate(GateKind.TENANT, context._lease.tenant),
+            Gate.for_tenant(context._lease.tenant),
+            Gate.for_tenant(context._lease.tenant, handler=context.handler),
         )
         now = ledger.estimate()
-        limited = [view.gate for view in ledger.peek_sync(lambda tx: find_many(tx, now, scopes)) if view.limit.rate]
+        views = ledger.peek_sync(lambda tx: find_many(tx, now, scopes))
+        inheriting = [view.gate for view in views if "rate" in view.inherited]
+        inherited = list(map(inheritance.inherited_gate, inheriting))
+        limited = [*(view.gate for view in views if view.limit.rate), *inherited]
         if not limited:
             return
 
         def reserve(tx: Tx, now: int) -> tuple[bool, int]:
-            lock_rows(tx, scopes)
+            if len(load_rows(tx, inherited)) < len(inherited):  # a full bucket is deleted, even during an attempt
+                tx.rows(sql("gates_lock"))
+                inheritance.create_missing(tx, inheriting)
+            lock_rows(tx, [*scopes, *inherited])
             wait_us, updates = 0, []
             for row in (load_row(tx, gate) for gate in limited):
                 if row is not None and row.interval_ns and row.burst:

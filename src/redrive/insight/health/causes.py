@@ -69,6 +69,13 @@ class Cause(NamedTuple):
     until_at: int | None = None
     detail: str = ""
     """Distinguishes causes that have the same code and scope."""
+    limits: GateView | None = None
+    """The state of the limit scope, if that is the cause."""
+
+    @property
+    def is_inherited_limit(self) -> bool:
+        """Whether the cause is a rate or concurrency limit that every tenant or destination has."""
+        return self.limits is not None and self.code.value in self.limits.inherited
 
 
 class CauseFinder:
@@ -121,7 +128,7 @@ class CauseFinder:
 
     def load_limits(self, scopes: Iterable[Gate]) -> None:
         """Read the restrictions on some limit scopes into :attr:`limits`."""
-        self.limits |= {view.gate: view for view in gates.find_many(self._tx, self._now, set(scopes))}
+        self.limits |= {view.gate: view for view in gates.find_many(self._tx, self._now, set(scopes), only_stored=True)}
 
     def examine(self, groups: Sequence[BacklogGroup]) -> Iterator[tuple[BacklogGroup, Cause]]:
         """Yield every reason that each group of unfinished deliveries is not running."""
@@ -163,7 +170,7 @@ class CauseFinder:
     def _is_automatic(self, cause: Cause) -> bool:
         """Return whether redrive itself imposed a restriction, in response to failures."""
         if cause.code is BlockerCode.RATE:
-            return self.limits[gate_of(cause.scope)].origin == gates.ADAPTIVE
+            return cause.limits is not None and cause.limits.origin == gates.ADAPTIVE and not cause.is_inherited_limit
         return cause.code in (BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED)
 
     def _is_limited(self, group: BacklogGroup) -> bool:
@@ -241,7 +248,8 @@ class CauseFinder:
             is_public = view.gate.kind is GateKind.ALL and code is BlockerCode.PAUSED
             is_hidden = self._is_confined and owner is None and not is_public
             describe = partial(wording.shared_scope, view.gate, code) if is_hidden else partial(text, view)
-            return Cause(code, None if code in _LIMITS else WARNING, scope, since or self._now, describe, until)
+            severity = INFO if code.value in view.inherited else None if code in _LIMITS else WARNING
+            return Cause(code, severity, scope, since or self._now, describe, until, view.handler or "", view)
 
         scope = CauseScope(view.kind, view.name, owner)
         if view.paused:
@@ -356,9 +364,13 @@ class CauseFinder:
         return Cause(BlockerCode.HANGING, severity, CauseScope("all"), group.at, wording.foreign_hang)
 
     def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
+        if cause.is_inherited_limit:
+            return INFO
         if cause.code is BlockerCode.RATE:
             return INFO if (cause.until_at or 0) - self._now < OVERDUE_US else WARNING
-        started_at = self.activity.last_starts.get(gate_of(cause.scope), self._now)
+        started_at = self.activity.last_starts.get(
+            cause.limits.gate if cause.limits else gate_of(cause.scope), self._now
+        )
         return _wait_severity(self._now - max(group.at, started_at))
 
 

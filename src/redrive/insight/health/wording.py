@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.gates import MAX_TOKENS, Breaker, Gate, GateKind, Rate
 from redrive.domain.handlers import WITHHELD, runs_user_code
 from redrive.domain.internal import JOB_TYPE_ADVICE, NO_OWNER, destination_arguments, release_command
 from redrive.domain.ordering import is_sequence
@@ -19,6 +19,7 @@ from redrive.insight.health.records import BlockerCode
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
 from redrive.ledger.records import PauseView, format_whole_seconds
@@ -341,6 +342,10 @@ def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
 # --- limit scopes ------------------------------------------------------------------------------------
 
 
+def _source(view: GateView) -> str:
+    return f" (inherited from {view.gate.template})"
+
+
 class ScopeWording:
     """The wording of the restrictions on limit scopes. Each method can query the ledger."""
 
@@ -382,13 +387,18 @@ class ScopeWording:
         return Wording(summary, "it closes when a trial delivery succeeds; see the backlog", self._why(view.gate))
 
     def rate(self, view: GateView) -> Wording:
-        limit = f"{self._names.gate(view.gate)}'s rate limit of {view.rate}"
+        name, new_rate = self._names.gate(view.gate), "none"
+        limit = f"the rate limit of {name}: {view.rate}" if view.handler else f"{name}'s rate limit of {view.rate}"
         if view.gate.kind is GateKind.ALL:
             limit = f"the global rate limit of {view.rate}"
+        elif "rate" in view.inherited and view.rate:
+            rate = Rate.parse(view.rate)  # without a rate of its own, the scope would inherit this one again
+            limit, new_rate = limit + _source(view), str(Rate(min(2 * rate.tokens, MAX_TOKENS), rate.per_us))
         elif view.origin == gates.ADAPTIVE:
-            limit = f"{self._names.gate(view.gate)}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
+            limit = f"{name}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
         summary = f"waiting for {limit}, next token {format_relative_time(view.next_token_at or self._now, self._now)}"
-        return Wording(summary, "raise or remove the limit", f"redrive limit set {self._options(view)} --rate none")
+        remedy = "raise or remove the limit" if new_rate == "none" else "wait, or set a higher rate for this scope"
+        return Wording(summary, remedy, f"redrive limit set {self._options(view)} --rate {new_rate}")
 
     def oldest_start(self, gate: Gate) -> int | None:
         """Return the start of the oldest attempt that counts towards a scope's concurrency limit."""
@@ -396,11 +406,12 @@ class ScopeWording:
         return started_at
 
     def concurrency(self, view: GateView) -> Wording:
-        oldest_at = self.oldest_start(view.gate)
+        is_inherited = "concurrency" in view.inherited
+        oldest_at = self.oldest_start(inherited_gate(view.gate) if is_inherited else view.gate)
         oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
         usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
         return Wording(
-            f"waiting for the concurrency limit of {self._names.gate(view.gate)}: {usage}",
+            f"waiting for the concurrency limit of {self._names.gate(view.gate)}{_source(view) * is_inherited}: {usage}",
             "wait for the running attempts, or raise the limit",
             f"redrive limit set {self._options(view)} --concurrency {view.in_use + 1}",
         )

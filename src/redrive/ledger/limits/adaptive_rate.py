@@ -1,7 +1,8 @@
 """Adaptive rate limits for destinations that return 429 without Retry-After.
 
 The rate is derived from the requests that succeed and, like every rate limit, applies across all workers. A limit set
-by an operator or the configuration takes precedence. All functions run in the caller's transaction.
+by an operator or the configuration takes precedence, and an inherited one applies in addition. All functions run
+in the caller's transaction.
 """
 
 from __future__ import annotations
@@ -9,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate, GateKind, Rate, next_adaptive_rate
+from redrive.domain.gates import Gate, GateKind, Limit, Rate, next_adaptive_rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.worker_report import DestinationTally
 from redrive.ledger.limits import gates
+from redrive.ledger.limits.stored_gates import limit_params
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -74,7 +76,7 @@ def compute_changes(
                 if new_rate and limit_scope in internal_scopes:
                     new_rate = max(new_rate, _MIN_INTERNAL_RATE, key=lambda other: other.per_second)
                 rate_changes[limit_scope] = RateChange(new_rate, is_new=False)
-        elif throttled and ((view := gates.find(tx, now, limit_scope)) is None or view.origin is None):
+        elif throttled and ((row := gates.load_row(tx, limit_scope)) is None or row.origin is None):
             rate_changes[limit_scope] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
     return rate_changes | {
         limit_scope: RateChange(None, is_new=False)
@@ -86,14 +88,7 @@ def compute_changes(
 def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
-        origin = None if rate is None else gates.ADAPTIVE
-        rate_columns = (
-            (None, None, None, None)
-            if rate is None
-            else (rate.tokens, rate.per_us, rate.interval_ns, rate.default_burst)
-        )
-        # After the rate: concurrency, weight, max_waiting, when_full, origin, actor and time of the change.
-        row = (int(gate.kind), gate.name, *rate_columns, None, 1, None, 0, origin, None, None if rate is None else now)
-        tx.rows(sql("gate_limit_set"), row)
+        origin, changed_at = (None, None) if rate is None else (gates.ADAPTIVE, now)
+        tx.rows(sql("gate_limit_set"), limit_params(gate, Limit(rate), origin, None, changed_at))
         if is_new and rate is not None:
             gates.record_event(tx, now, gate, "slowed", f"rate limited (429): {rate}")

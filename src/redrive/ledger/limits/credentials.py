@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from redrive.ledger.limits import gates
+from redrive.ledger.limits.stored_gates import names_json
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
@@ -16,7 +16,7 @@ MAX_DESTINATIONS: Final = 100
 
 def destinations_sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
     """Return the destinations in a credential scope, and whether the list was truncated."""
-    destination_ids = [row[0] for row in tx.rows(sql("destinations_of_credentials"), (gates.names_json([scope]),))]
+    destination_ids = [row[0] for row in tx.rows(sql("destinations_of_credentials"), (names_json([scope]),))]
     return destination_ids[:MAX_DESTINATIONS], len(destination_ids) > MAX_DESTINATIONS
 
 

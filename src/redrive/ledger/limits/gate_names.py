@@ -62,7 +62,7 @@ class ScopeFormatter:
 
     def is_job_destination(self, gate: Gate) -> bool:
         """Return whether a scope is a destination that jobs name, instead of a registered one."""
-        return gate.kind is GateKind.DESTINATION and self._find(gate.name) is None
+        return gate.kind is GateKind.DESTINATION and not gate.is_template and self._find(gate.name) is None
 
     def distinct_gate(self, gate: Gate) -> str:
         """Return :meth:`gate`, and mark a job destination that shares its name with a webhook destination."""
@@ -73,7 +73,7 @@ class ScopeFormatter:
     def owner(self, gate: Gate) -> str | None:
         """Return the tenant that owns a scope, or None if tenants share it."""
         if gate.kind is GateKind.TENANT:
-            return gate.name
+            return None if gate.is_template else gate.subject
         row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
         return None if row is None else row[0] or None
 
@@ -85,6 +85,8 @@ class ScopeFormatter:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
         if gate.kind is GateKind.ALL:
             return "--all"
+        if gate.handler is not None:
+            return f"--handler {shlex.quote(gate.handler)} --tenant {shlex.quote(gate.subject)}"
         row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
         if row is not None:
             return f"--destination {destination_arguments(row[1], row[0])}"

@@ -8,78 +8,33 @@ no attempt starts in violation of a change after it has returned.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
-from typing import Any, Final, NamedTuple
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, Final
 
 from redrive.domain import gates
 from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.handlers import has_registered_destinations
-from redrive.domain.pools import handler_names
-from redrive.domain.units import Microseconds
-from redrive.domain.values import check_label
+from redrive.domain.pools import handler_names, is_django_queue
+from redrive.domain.values import MAX_NAME, check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.ledger.limits import inheritance
 from redrive.ledger.limits.gate_names import display_name
+from redrive.ledger.limits.stored_gates import ADAPTIVE as ADAPTIVE
+from redrive.ledger.limits.stored_gates import CONFIGURATION as CONFIGURATION
+from redrive.ledger.limits.stored_gates import OPERATOR as OPERATOR
+from redrive.ledger.limits.stored_gates import StoredGate as StoredGate
+from redrive.ledger.limits.stored_gates import limit_params, list_rows, load_rows
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tx import Tx
+from redrive.ledger.tables.audit_tenants import NO_TENANT
+from redrive.ledger.tx import Tx, int_array
 
-OPERATOR: Final = "operator"
-CONFIGURATION: Final = "configuration"
-ADAPTIVE: Final = "answers"
-"""Origin of an adaptive rate limit derived from 429 responses. See :mod:`redrive.ledger.limits.adaptive_rate`."""
 MAX_LISTED: Final = 10_000
 """A released name without effect: listings are complete."""
 _MIN_EXTENSION_US: Final = 1_000_000
 """Minimum extension of a block that gets its own history entry."""
-
-
-class StoredGate(NamedTuple):
-    """A row of the ``gate_find`` statement and its relatives."""
-
-    kind: int
-    name: str
-    number: int
-    tokens: int | None
-    per_us: int | None
-    interval_ns: int | None
-    burst: int | None
-    tat_ns: int
-    """Time at which the token bucket will be full again, in nanoseconds."""
-    concurrency: int | None
-    weight: int
-    max_waiting: int | None
-    when_full: int
-    origin: str | None
-    limited_by: str | None
-    limited_at: int | None
-    blocked_at: int | None
-    blocked_until: int
-    blocked_why: str | None
-    pause: int | None
-    paused_until: int
-    breaker: int
-    breaker_since: int | None
-    breaker_until: int
-    breaker_opens: int
-    probe_seq: int | None
-    in_use: int
-
-    @property
-    def gate(self) -> Gate:
-        return Gate(GateKind(self.kind), self.name)
-
-    @property
-    def rate(self) -> Rate | None:
-        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, Microseconds(self.per_us))
-
-    @property
-    def limit(self) -> Limit:
-        """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
-        if self.origin == ADAPTIVE:
-            return Limit()
-        return Limit(self.rate, self.burst, self.concurrency, self.weight, self.max_waiting, WhenFull(self.when_full))
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +56,8 @@ class GateView(Record):
     max_waiting: int | None
     when_full: str
     origin: str | None
-    """Source of the limits: ``operator``, ``configuration``, or ``answers`` for a rate adapted to 429 responses."""
+    """Source of the limits: ``operator``, ``configuration``, ``answers`` for a rate adapted to 429 responses, or
+    ``inherited`` if the scope has none of its own."""
     limited_by: str | None
     limited_at: int | None
     blocked_at: int | None
@@ -116,18 +72,34 @@ class GateView(Record):
     """Time of the circuit breaker's next trial delivery, or the deadline of the running one."""
     next_token_at: int | None
     """Time at which the rate limit allows the next attempt. None while tokens are available."""
+    handler: str | None = field(default=None, kw_only=True)
+    """The handler, if the scope has only one handler's deliveries of the tenant ``name``."""
+    inherited: tuple[str, ...] = field(default=(), kw_only=True)
+    """Which of ``rate``, ``concurrency`` and ``max_waiting`` come from the scope named ``*``."""
+    exempt: bool = field(default=False, kw_only=True)
+    """Whether the scope inherits nothing."""
 
     @property
     def gate(self) -> Gate:
-        return Gate(GateKind[self.kind.upper()], self.name)
+        kind = GateKind[self.kind.upper()]
+        return Gate(kind, self.name) if self.handler is None else Gate.for_tenant(self.name, handler=self.handler)
 
     @property
     def limit(self) -> Limit:
-        """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
+        """The limit set by an operator or the configuration. Excludes inherited and adaptive limits."""
         if self.origin == ADAPTIVE:
             return Limit()
-        rate, when_full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
-        return Limit(rate, self.burst, self.concurrency, self.weight, self.max_waiting, when_full)
+        rate = None if self.rate is None or "rate" in self.inherited else Rate.parse(self.rate)
+        max_waiting = None if "max_waiting" in self.inherited else self.max_waiting
+        return Limit(
+            rate=rate,
+            burst=None if rate is None else self.burst,
+            concurrency=None if "concurrency" in self.inherited else self.concurrency,
+            weight=self.weight,
+            max_waiting=max_waiting,
+            when_full=WhenFull.REFUSE if max_waiting is None else WhenFull[self.when_full.upper()],
+            exempt=self.exempt,
+        )
 
     @property
     def in_force(self) -> bool:
@@ -140,8 +112,8 @@ class GateView(Record):
         return self.concurrency is not None and self.in_use >= self.concurrency
 
 
-def build_view(row: StoredGate, now: int) -> GateView:
-    """Compute a scope's state at ``now`` from its stored row."""
+def build_view(row: StoredGate, now: int, inherited: tuple[str, ...] = ()) -> GateView:
+    """Compute a scope's state at ``now`` from its row, in which the fields ``inherited`` come from its template."""
     tokens_left = next_token_at = None
     utilisations = []
     if row.interval_ns is not None and row.burst is not None:
@@ -153,10 +125,10 @@ def build_view(row: StoredGate, now: int) -> GateView:
         utilisations.append(row.in_use / row.concurrency)
     is_blocked = row.blocked_until > now
     is_paused = row.pause is not None and row.paused_until > now
-    breaker = Breaker(row.breaker)
+    breaker, gate = Breaker(row.breaker), row.gate
     return GateView(
-        kind=GateKind(row.kind).label,
-        name=row.name,
+        kind=gate.kind.label,
+        name=gate.subject,
         rate=None if row.rate is None else str(row.rate),
         burst=row.burst,
         tokens=tokens_left,
@@ -178,6 +150,9 @@ def build_view(row: StoredGate, now: int) -> GateView:
         breaker_since_at=row.breaker_since if breaker else None,
         breaker_until_at=row.breaker_until if breaker else None,
         next_token_at=next_token_at,
+        handler=gate.handler,
+        inherited=inherited,
+        exempt=bool(row.exempt),
     )
 
 
@@ -197,7 +172,18 @@ def validate_limit(gate: Gate, limit: Limit) -> None:
             param="name",
         )
     if gate.name:
-        check_label(gate.name, gate.kind.label)
+        check_label(gate.subject, gate.kind.label)
+    if gate.handler is not None and is_django_queue(check_label(gate.handler, "handler")):
+        hint = "limit one of its tasks for each tenant, or the queue for all tenants together"
+        raise InvalidInput(f"{gate.handler} is a Django queue, not a task", param="handler", hint=hint)
+    if limit.weight != 1 and (gate.is_template or gate.handler):
+        raise InvalidInput(f"{gate} cannot have a weight", param="weight", hint="set the weight of a named tenant")
+    if limit.max_waiting is not None and (gate.handler or gate == Gate(GateKind.DESTINATION, gates.EACH)):
+        hint = "set max_waiting for each tenant, or for a named tenant, destination or handler"
+        raise InvalidInput(f"{gate} cannot have a queue depth limit", param="max_waiting", hint=hint)
+    if limit.exempt and gate.template is None:
+        hint = "exempt a named tenant or webhook destination"
+        raise InvalidInput(f"{gate} inherits no limits, so it cannot be exempted", param="exempt", hint=hint)
 
 
 def load_row(tx: Tx, gate: Gate) -> StoredGate | None:
@@ -207,18 +193,17 @@ def load_row(tx: Tx, gate: Gate) -> StoredGate | None:
 
 
 def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
-    """Return a scope's current state, or None if it has no restrictions."""
-    row = load_row(tx, gate)
-    return None if row is None else build_view(row, now)
+    """Return a scope's current state, including the limits that it inherits, or None if it has no restrictions."""
+    return next(iter(find_many(tx, now, [gate])), None)
 
 
 def list_gates(tx: Tx, now: int, kind: GateKind | None = None) -> list[GateView]:
-    """Return all scopes with restrictions, or those of one kind, ordered by kind and name.
+    """Return all scopes with restrictions of their own, or those of one kind, ordered by kind and name.
 
     Every tenant can have a limit, so use :func:`find_many` if you know the scopes that matter.
     """
-    rows = tx.rows(sql("gate_list"), (None if kind is None else int(kind), None))
-    return [build_view(StoredGate._make(row), now) for row in rows]
+    rows = {row.gate: row for row in list_rows(tx, kind=kind)}
+    return [build_view(row, now, inherited) for row, inherited in inheritance.combine(tx, list(rows), rows)]
 
 
 def list_blocked(tx: Tx, now: int) -> list[GateView]:
@@ -232,32 +217,26 @@ def get_limit(tx: Tx, gate: Gate) -> Limit:
     return Limit() if row is None else row.limit
 
 
-def find_many(tx: Tx, now: int, scopes: Collection[Gate]) -> list[GateView]:
-    """Return the current state of those scopes that have restrictions."""
-    return [build_view(row, now) for row in _load_rows(tx, scopes)]
+def find_many(tx: Tx, now: int, scopes: Collection[Gate], *, only_stored: bool = False) -> list[GateView]:
+    """Return the current state of those scopes that have or inherit restrictions.
 
-
-def _load_rows(tx: Tx, scopes: Collection[Gate]) -> list[StoredGate]:
-    wanted = set(scopes)
-    rows = tx.rows(sql("gate_find_many"), (names_json(gate.name for gate in scopes),)) if scopes else []
-    return [row for row in map(StoredGate._make, rows) if row.gate in wanted]
-
-
-def names_json(names: Iterable[str]) -> str:
-    """Encode names as the keys of a JSON object, which ``json_each`` reads as text on both databases."""
-    return json.dumps(dict.fromkeys(names, 0))
+    ``only_stored`` omits the scopes that only inherit limits and have not used them lately, which delay nothing.
+    """
+    rows = load_rows(tx, {*scopes, *filter(None, (scope.template for scope in scopes))})
+    combined = inheritance.combine(tx, dict.fromkeys(scopes), rows, only_stored=only_stored)
+    return [build_view(row, now, inherited) for row, inherited in combined]
 
 
 def gates_for_delivery(
     tx: Tx, now: int, handler: str, destination: str, tenant: str, pool: str | None = None
 ) -> list[GateView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
-    views = [find(tx, now, gate) for gate in delivery_scopes(tx, handler, destination, tenant, pool)]
-    return [scope for scope in views if scope is not None]
+    scopes = delivery_scopes(tx, handler, destination, tenant, pool)
+    return find_many(tx, now, sorted([*scopes, Gate.for_tenant(tenant, handler=handler)], key=lambda gate: gate.kind))
 
 
 def delivery_scopes(tx: Tx, handler: str, destination: str, tenant: str, pool: str | None = None) -> list[Gate]:
-    """Return all limit scopes that a delivery belongs to."""
+    """Return the scopes of a delivery that can be paused or blocked."""
     scopes = [Gate(GateKind.ALL), *(Gate(GateKind.HANDLER, name) for name in handler_names(handler, pool))]
     if destination:
         scopes.append(Gate(GateKind.DESTINATION, destination))
@@ -302,33 +281,19 @@ def set_limit(
     tx.rows(sql("gates_lock"))
     row = load_row(tx, gate)
     old_limit, old_origin = (Limit(), None) if row is None else (row.limit, row.origin)
-    key = (int(gate.kind), gate.name)
-    rate = limit.rate
-    number = tx.rows(
-        sql("gate_limit_set"),
-        (
-            *key,
-            None if rate is None else rate.tokens,
-            None if rate is None else rate.per_us,
-            None if rate is None else rate.interval_ns,
-            limit.burst,
-            limit.concurrency,
-            limit.weight,
-            limit.max_waiting,
-            int(limit.when_full),
-            None if limit.empty else origin,
-            None if limit.empty else actor,
-            None if limit.empty else now,
-        ),
-    )[0][0]
+    author = (None, None, None) if limit.empty else (origin, actor, now)
+    number = tx.rows(sql("gate_limit_set"), limit_params(gate, limit, *author))[0][0]
     # A concurrency limit is enforced with one permit row per running attempt.
     if limit.concurrency is None:
         tx.run(sql("permits_drop"), (number,))
     elif old_limit.concurrency is None:
-        tx.run(sql("permits_of_leases"), (number, *key))
+        tx.run(sql("permits_of_leases"), (number, int(gate.kind), gate.name))
+    inheritance.refresh(tx, gate)
     if old_limit != limit or old_origin != (None if limit.empty else origin):
         action = "limit.cleared" if cleared or limit.empty else "limit.set"
-        append_audit(tx, now, actor, action, str(gate), reason, _limit_json(old_limit), _limit_json(limit))
+        changes = _limit_json(old_limit), _limit_json(limit)
+        tenant = NO_TENANT if gate.is_template else gate.subject if gate.handler else None
+        append_audit(tx, now, actor, action, str(gate)[: 2 * MAX_NAME], reason, *changes, tenant=tenant)
     new_view = find(tx, now, gate)
     assert new_view is not None  # it has just been written
     delete_unused(tx, now)
@@ -382,9 +347,8 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
 
 def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
-    stored_rows = {row.gate: row for row in _load_rows(tx, limits) if row.origin not in (None, ADAPTIVE)}
-    configured_rows = map(StoredGate._make, tx.rows(sql("gate_list"), (None, CONFIGURATION)))
-    changes = {row.gate: Limit() for row in configured_rows if row.gate not in limits}
+    stored_rows = {gate: row for gate, row in load_rows(tx, limits).items() if row.origin not in (None, ADAPTIVE)}
+    changes = {row.gate: Limit() for row in list_rows(tx, origin=CONFIGURATION) if row.gate not in limits}
     for gate, limit in limits.items():
         row = stored_rows.get(gate)
         if row is None:
@@ -406,7 +370,7 @@ def _limit_json(limit: Limit) -> str | None:
     """Serialize a limit for the audit log."""
     if limit.empty:
         return None
-    values = {name: value for name, value in asdict(limit).items() if value is not None}
+    values = {name: value for name, value in asdict(limit).items() if value is not None and value is not False}
     if limit.rate is not None:
         values["rate"] = str(limit.rate)
     values["when_full"] = limit.when_full.label
@@ -472,3 +436,11 @@ def delete_unused(tx: Tx, now: int) -> int:
     for (number,) in deleted_rows:
         tx.run(sql("permits_drop"), (number,))
     return len(deleted_rows)
+
+
+def delete_idle(tx: Tx, now: int, numbers: Collection[int]) -> None:
+    """Delete the permits that finished attempts have left in these gates, and the inherited gates that are idle."""
+    # A claim may have granted a permit since the gates were chosen. It is visible to the statements after the lock.
+    locked = int_array(tx, (number for (number,) in tx.rows(sql("gates_try_lock"), (int_array(tx, numbers),))))
+    tx.post(sql("permits_prune"), (locked,))
+    tx.run(sql("inherited_delete"), (locked, now))

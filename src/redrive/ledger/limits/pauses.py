@@ -24,6 +24,7 @@ from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.pools import handler_names
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names, gates
+from redrive.ledger.limits.stored_gates import names_json
 from redrive.ledger.records import PauseView, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import pools
@@ -260,7 +261,7 @@ def load_active(tx: Tx, now: int) -> ActivePauses:
     active_pauses = list_active(tx, now)
     credentials: dict[str, str] = {}
     if paused_credentials := [pause.name for pause in active_pauses if pause.kind == "credential"]:
-        credentials = dict(tx.rows(sql("destinations_of_credentials"), (gates.names_json(paused_credentials),)))
+        credentials = dict(tx.rows(sql("destinations_of_credentials"), (names_json(paused_credentials),)))
     routes = pools.django_queue_routes(tx, map(gate_of, active_pauses))
     return ActivePauses(active_pauses, credentials, {route.handler: str(route.pool) for route in routes})
 
@@ -290,7 +291,7 @@ def age_stopping_pauses(tx: Tx, scopes: Collection[Gate] | None = None) -> list[
     """
     if scopes is None:
         return [build_view(row) for row in tx.rows(sql("pauses_stopping_age"))]
-    rows = tx.rows(sql("pauses_stopping_age_named"), (gates.names_json(gate.name for gate in scopes),))
+    rows = tx.rows(sql("pauses_stopping_age_named"), (names_json(gate.name for gate in scopes),))
     return [pause for pause in map(build_view, rows) if gate_of(pause) in scopes]
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.ledger.limits.inheritance import inherited_gate
+from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
@@ -29,13 +31,22 @@ def delete_destination(tx: Tx, now: int, destination_id: str) -> bool:
 def delete_scope(tx: Tx, now: int, gate: Gate) -> None:
     """Delete a scope's limits, pauses, history and statistics. This can delay claims until the transaction ends."""
     key = (int(gate.kind), gate.name)
-    if tx.rows(sql("scope_has_gate"), key):
+    if gate.is_template:  # a tenant named * shares its row with the limits of every tenant
+        tx.post(sql("scope_unpause"), key)
+    elif rows := load_rows(tx, [gate, inherited_gate(gate), *_handler_gates(tx, gate)]):
         tx.rows(sql("gates_lock"))
-        tx.post(sql("purge_scope_permits"), key)
-        tx.post(sql("purge_scope_gate"), key)
+        for row in rows.values():
+            tx.post(sql("purge_scope_permits"), (row.kind, row.name))
+            tx.post(sql("purge_scope_gate"), (row.kind, row.name))
     tx.post(sql("scope_pauses_end"), (*key, now))
     tx.post(sql("purge_scope_pauses"), key)
     tx.post(sql("purge_scope_events"), key)
     if gate.kind is GateKind.DESTINATION:
         for name in ("purge_breaker_window", "failure_streak_end", "purge_work_counters", "purge_receiver_duplicates"):
             tx.post(sql(name), (gate.name,))
+
+
+def _handler_gates(tx: Tx, gate: Gate) -> list[Gate]:
+    """Return a tenant's own and inherited gates for single handlers."""
+    rows = tx.rows(sql("gates_of_handlers"), (gate.name,)) if gate.kind is GateKind.TENANT else []
+    return [Gate(gate.kind, name) for (name,) in rows]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from functools import partial
 from typing import Final
 
 from redrive.domain.units import DAY
@@ -24,13 +25,23 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
     call continues the work.
     """
     now = ledger.estimate()
+    had_idle_gates = _delete_idle_gates(ledger, now, stop)
     # An idle worker writes nothing.
     if not ledger.peek_sync(lambda tx: tx.rows(sql("cleanup_due"), (now, now - HISTORY_US)))[0][0]:
-        return False
+        return had_idle_gates
     while ledger.transact_sync(_clean_up_step):
         if stop is not None and stop.is_set():
             break
     return True
+
+
+def _delete_idle_gates(ledger: Ledger, now: int, stop: threading.Event | None) -> bool:
+    """Delete the permits and inherited gates of scopes that are now idle, and return whether there were any."""
+    numbers = [number for (number,) in ledger.peek_sync(lambda tx: tx.rows(sql("gates_idle"), (now,)))]
+    for start in range(0, len(numbers), CHUNK_SIZE):
+        if stop is None or not stop.is_set():
+            ledger.transact_sync(partial(gates.delete_idle, numbers=numbers[start : start + CHUNK_SIZE]))
+    return bool(numbers)
 
 
 def _clean_up_step(tx: Tx, now: int) -> bool:

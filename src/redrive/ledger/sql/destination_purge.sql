@@ -32,6 +32,9 @@ DELETE FROM {schema}.permit WHERE gate = (SELECT g.gate FROM {schema}.gate g WHE
 -- name: purge_scope_gate
 DELETE FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text
 
+-- name: scope_unpause
+UPDATE {schema}.gate SET pause = NULL, paused_until = 0 WHERE kind = $1::smallint AND name = $2::text
+
 -- name: scope_pauses_end
 -- $3 now
 UPDATE {schema}.pause SET ended_at = coalesce(ended_at, $3::bigint), swept_at = $3::bigint

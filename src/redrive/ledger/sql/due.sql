@@ -150,6 +150,7 @@ FROM ends
 -- flow, with their names. All other shares of a route are counted together, which needs no lookup.
 -- $1 now $2 deliveries to read from each index $3 shares (null: all) $4 maximum rows
 -- $5 read only the deliveries outside the ready queue (scheduled or isolated)
+-- $6 also count a share by flow if it has more due deliveries than this, or null
 WITH due AS (
   (SELECT false AS is_parked, route, share, flow, available_at, seq FROM {schema}.delivery_state
    WHERE (SELECT NOT $5::boolean) AND disposition = 0 AND hold = 0 AND attempt + 0 < max_attempts AND parked IS NOT TRUE
@@ -170,8 +171,9 @@ WITH due AS (
    ORDER BY route, available_at, seq LIMIT $2::bigint)
 ), by_flow AS (
   SELECT is_parked, route, count(*) AS size, min(available_at) AS due_at, min(seq) AS seq,
-         CASE WHEN $3::text IS NULL OR share IN (SELECT unnest($3::text::bigint[])) THEN flow END AS named_flow
-  FROM due GROUP BY flow, share, route, is_parked
+         CASE WHEN $3::text IS NULL OR share IN (SELECT unnest($3::text::bigint[]))
+                   OR sum(count(*)) OVER (PARTITION BY share) > $6::bigint THEN flow END AS named_flow
+  FROM due GROUP BY share, flow, route, is_parked
 )
 SELECT g.is_parked, g.route, g.size, g.largest, g.due_at, d.tenant, d.destination, d.credential
 FROM (SELECT is_parked, route, named_flow, sum(size)::bigint AS size, max(size) AS largest, min(due_at) AS due_at,
@@ -194,8 +196,9 @@ WITH due AS (
                  WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= ?1 LIMIT ?2)
 ), by_flow AS (
   SELECT route, count(*) AS size, min(available_at) AS due_at, seq,
-         CASE WHEN ?3 IS NULL OR share IN (SELECT value FROM json_each(?3)) THEN flow END AS named_flow
-  FROM due GROUP BY flow, share, route
+         CASE WHEN ?3 IS NULL OR share IN (SELECT value FROM json_each(?3))
+                   OR sum(count(*)) OVER (PARTITION BY share) > ?6 THEN flow END AS named_flow
+  FROM due GROUP BY share, flow, route
 )
 SELECT 0, g.route, g.size, g.largest, g.due_at, d.tenant, d.destination, x.credential
 FROM (SELECT route, named_flow, sum(size) AS size, max(size) AS largest, min(due_at) AS due_at, min(seq) AS seq

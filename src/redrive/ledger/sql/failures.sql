@@ -388,7 +388,7 @@ SELECT app_version FROM {schema}.worker WHERE worker = $1::integer
 -- Tenants that are paused until resumed, or whose slow rate limit has no token, and the nanoseconds per token.
 -- $1 now $2 shortest interval in nanoseconds $3 tenant, or null for all $4 cap
 SELECT name, pause IS NOT NULL AND paused_until = 9223372036854775807, interval_ns FROM {schema}.gate
-WHERE kind = 3 AND ($3::text IS NULL OR name = $3::text)
+WHERE kind = 3 AND ($3::text IS NULL OR name = $3::text) AND coalesce(origin, '') <> 'inherited'
   AND ((pause IS NOT NULL AND paused_until = 9223372036854775807)
        OR (interval_ns >= $2::bigint AND (tat_ns - $1::bigint * 1000 - 1) / interval_ns + 1 >= burst
            AND tat_ns > $1::bigint * 1000))
@@ -464,13 +464,14 @@ SELECT EXISTS (SELECT 1 FROM {schema}.failure_snapshot)
                               ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint) AS s)
      + (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter WHERE state = 'open'
                               ORDER BY tenant, dead_letter LIMIT $1::bigint) AS l)
-     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.gate WHERE kind = 3 LIMIT $1::bigint) AS g) >= $1::bigint
+     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.gate
+                              WHERE kind = 3 AND origin IS DISTINCT FROM 'inherited' LIMIT $1::bigint) AS g) >= $1::bigint
 
 -- name: failure_snapshot_needed (sqlite)
 SELECT EXISTS (SELECT 1 FROM failure_snapshot)
     OR (SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1))
      + (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?1))
-     + (SELECT count(*) FROM (SELECT 1 FROM gate WHERE kind = 3 LIMIT ?1)) >= ?1
+     + (SELECT count(*) FROM (SELECT 1 FROM gate WHERE kind = 3 AND origin IS NOT 'inherited' LIMIT ?1)) >= ?1
 
 -- name: failure_snapshot_read
 -- $1 part $2 now

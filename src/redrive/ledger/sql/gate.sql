@@ -23,50 +23,55 @@ ORDER BY j.o
 ON CONFLICT (kind, name) DO NOTHING
 
 -- name: gate_find
--- One gate, as gates.StoredGate. $1 kind $2 name
+-- One gate, as StoredGate. $1 kind $2 name
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 
 -- name: gate_find_many
--- The gates of any kind with these names, as gates.StoredGate. $1 JSON object whose keys are the names
+-- The gates of any kind with these names, as StoredGate. $1 JSON object whose keys are the names
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name IN (SELECT key FROM json_each($1::text::json))
 
 -- name: gate_list
--- All gate rows, or only those of one kind or origin, as gates.StoredGate. $1 kind or null $2 origin or null
+-- The gates of one origin, or else all except the inherited ones, as StoredGate. $1 kind or null $2 origin or null
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g
-WHERE ($1::smallint IS NULL OR g.kind = $1::smallint) AND ($2::text IS NULL OR g.origin = $2::text) ORDER BY g.kind, g.name
+WHERE ($1::smallint IS NULL OR g.kind = $1::smallint)
+  AND CASE WHEN $2::text IS NULL THEN coalesce(g.origin, '') <> 'inherited' ELSE g.origin = $2::text END
+ORDER BY g.kind, g.name
 
 -- name: gate_list_blocked
--- The gates that are blocked or whose circuit breaker is not closed, as gates.StoredGate. $1 now
+-- The gates that are blocked or whose circuit breaker is not closed, as StoredGate. $1 now
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.blocked_until > $1::bigint OR g.breaker <> 0 ORDER BY g.kind, g.name
 
 -- name: gate_capacities
--- The columns that decide how many attempts each restricted scope allows: see throttled.read_restrictions.
-SELECT g.kind, g.name, g.interval_ns, g.burst, g.tat_ns, g.breaker,
+-- The columns that decide how many attempts each gate allows, except for idle inherited ones. $1 now
+SELECT g.kind, g.name, g.origin, g.exempt, g.interval_ns, g.burst, g.tat_ns, g.breaker,
        greatest(g.paused_until, g.blocked_until, CASE WHEN g.breaker <> 0 THEN g.breaker_until ELSE 0 END),
        CASE WHEN g.concurrency IS NOT NULL THEN g.concurrency - (
          SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
          WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1) END
 FROM {schema}.gate g
+WHERE coalesce(g.origin, '') <> 'inherited' OR g.tat_ns > $1::bigint * 1000
+   OR (SELECT 1 FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
+       WHERE p.gate = g.gate AND s.fence = p.fence AND s.disposition + 0 = 1 LIMIT 1) IS NOT NULL
 
 -- name: gate_seen (postgres)
 -- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
@@ -109,7 +114,7 @@ t (name) AS (
 )
 (SELECT name FROM d WHERE name IS NOT NULL LIMIT 10000)
 UNION (SELECT name FROM t WHERE name IS NOT NULL LIMIT 10000)
-UNION SELECT name FROM {schema}.gate WHERE kind = $1::smallint AND name <> ''
+UNION SELECT name FROM {schema}.gate WHERE kind = $1::smallint AND name !~ '^[*]?$|[\x1e\x1f]'
 UNION SELECT CASE $1::smallint WHEN 2 THEN name WHEN 3 THEN tenant ELSE credential END
       FROM {schema}.destination
       WHERE $1::smallint = 2 OR ($1::smallint = 3 AND tenant <> '') OR ($1::smallint = 4 AND credential IS NOT NULL)
@@ -131,7 +136,7 @@ t (name) AS (
 )
 SELECT name FROM d WHERE name IS NOT NULL
 UNION SELECT name FROM t WHERE name IS NOT NULL
-UNION SELECT name FROM gate WHERE kind = ?1 AND name <> ''
+UNION SELECT name FROM gate WHERE kind = ?1 AND name NOT IN ('', '*') AND instr(name, char(30)) + instr(name, char(31)) = 0
 UNION SELECT CASE ?1 WHEN 2 THEN name WHEN 3 THEN tenant ELSE credential END
       FROM destination WHERE ?1 = 2 OR (?1 = 3 AND tenant <> '') OR (?1 = 4 AND credential IS NOT NULL)
 UNION SELECT json_extract(r.value, '$[0]') FROM worker w, json_each(w.routes) r WHERE ?1 = 1
@@ -148,18 +153,28 @@ WHERE credential IN (SELECT key FROM json_each($1::text::json)) ORDER BY destina
 -- name: gate_limit_set
 -- Set a scope's limits. Changing the rate or burst resets the token bucket to full.
 -- $1 kind $2 name $3 tokens $4 per_us $5 interval_ns $6 burst $7 concurrency $8 weight $9 max_waiting $10 when_full $11
--- origin $12 actor $13 now
+-- origin $12 actor $13 now $14 exempt
 INSERT INTO {schema}.gate AS g (kind, name, tokens, per_us, interval_ns, burst, concurrency, weight, max_waiting,
-                                when_full, origin, limited_by, limited_at)
+                                when_full, origin, limited_by, limited_at, exempt)
 VALUES ($1::smallint, $2::text, $3::integer, $4::bigint, $5::bigint, $6::integer, $7::integer, $8::integer, $9::bigint,
-        $10::smallint, $11::text, $12::text, $13::bigint)
+        $10::smallint, $11::text, $12::text, $13::bigint, $14::smallint)
 ON CONFLICT (kind, name) DO UPDATE
 SET tokens = excluded.tokens, per_us = excluded.per_us, interval_ns = excluded.interval_ns, burst = excluded.burst,
     concurrency = excluded.concurrency, weight = excluded.weight, max_waiting = excluded.max_waiting,
     when_full = excluded.when_full, origin = excluded.origin, limited_by = excluded.limited_by,
-    limited_at = excluded.limited_at,
+    limited_at = excluded.limited_at, exempt = excluded.exempt,
     tat_ns = CASE WHEN g.interval_ns = excluded.interval_ns AND g.burst = excluded.burst THEN g.tat_ns ELSE 0 END
 RETURNING gate
+
+-- name: inherited_set
+-- Set an inherited gate's limits, as gate_limit_set does.
+-- $1 kind $2 name $3 tokens $4 per_us $5 interval_ns $6 burst $7 concurrency
+INSERT INTO {schema}.gate AS g (kind, name, tokens, per_us, interval_ns, burst, concurrency, origin)
+VALUES ($1::smallint, $2::text, $3::integer, $4::bigint, $5::bigint, $6::integer, $7::integer, 'inherited')
+ON CONFLICT (kind, name) DO UPDATE
+SET tokens = excluded.tokens, per_us = excluded.per_us, interval_ns = excluded.interval_ns, burst = excluded.burst,
+    concurrency = excluded.concurrency,
+    tat_ns = CASE WHEN g.interval_ns = excluded.interval_ns AND g.burst = excluded.burst THEN g.tat_ns ELSE 0 END
 
 -- name: gates_paced
 -- Scopes with an adaptive rate limit.
@@ -229,6 +244,46 @@ RETURNING gate
 DELETE FROM gate
 WHERE origin IS NULL AND blocked_until <= ?1 AND pause IS NULL AND breaker = 0
 RETURNING gate
+
+-- name: gates_idle
+-- The gates without a running attempt that have permits left over, or that are inherited and have a full bucket.
+-- $1 now
+SELECT g.gate FROM {schema}.gate g
+WHERE coalesce((SELECT max(coalesce((SELECT 1 FROM {schema}.delivery_state s
+                                     WHERE s.seq = p.seq AND s.fence = p.fence AND s.disposition + 0 = 1), 0)) = 0
+                FROM {schema}.permit p WHERE p.gate = g.gate),
+               g.origin = 'inherited' AND g.tat_ns <= $1::bigint * 1000)
+ORDER BY g.gate
+
+-- name: gates_try_lock
+-- Lock those of the gates that no claim is using. $1 gates
+SELECT g.gate FROM {schema}.gate g WHERE g.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+FOR UPDATE SKIP LOCKED
+
+-- name: inherited_delete
+-- Delete those of the locked gates that are inherited, and have no permit and a full bucket. $1 gates $2 now
+DELETE FROM {schema}.gate AS g
+WHERE g.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+  AND g.origin = 'inherited' AND g.tat_ns <= $2::bigint * 1000
+  AND (SELECT p.seq FROM {schema}.permit p WHERE p.gate = g.gate LIMIT 1) IS NULL
+
+-- name: gate_templates (postgres)
+-- The scopes named *, with or without a handler.
+SELECT kind, name FROM {schema}.gate WHERE name = '*' OR right(name, 2) = chr(31) || '*'
+
+-- name: gate_templates (sqlite)
+SELECT kind, name FROM gate INDEXED BY gate_template WHERE name = '*' OR substr(name, -2) = char(31, 42)
+
+-- name: gates_of_handlers (postgres)
+-- The stored names of a tenant's scopes for single handlers. $1 tenant
+SELECT name FROM {schema}.gate WHERE kind = 3 AND right(name, length($1::text) + 1) = chr(31) || $1::text
+
+-- name: gates_of_handlers (sqlite)
+SELECT name FROM gate WHERE kind = 3 AND substr(name, -length(?1) - 1) = char(31) || ?1
+
+-- name: delivery_names (sqlite)
+-- The handler, destination and tenant of these deliveries. ?1 seqs (JSON array)
+SELECT d.handler, d.destination, d.tenant FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value
 
 -- name: gate_events
 -- A scope's history, newest first. $1 kind $2 name $3 limit

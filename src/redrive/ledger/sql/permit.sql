@@ -2,7 +2,7 @@
 
 -- name: gates_over (sqlite)
 -- The gate rows that apply to these deliveries. A circuit breaker trial lasts as long as its lease is extended.
--- ?1 seqs (JSON array)
+-- ?1 seqs (JSON array) ?2 the kinds of the names below: the last three are needed only beside a template
 SELECT json_group_array(json_array(o, gate, kind, weight, interval_ns, burst, tat_ns, concurrency, blocked_until,
                                    paused_until, breaker, max(breaker_until, coalesce(
                                      (SELECT s.leased_until FROM delivery_state s
@@ -10,11 +10,14 @@ SELECT json_group_array(json_array(o, gate, kind, weight, interval_ns, burst, ta
                                         AND breaker = 2), 0)), waiters))
 FROM (
   SELECT c.key AS o, g.*
-  FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each('[0,1,2,3,4,1]') v
+  FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value CROSS JOIN json_each(?2) v
   CROSS JOIN gate g ON g.kind = v.value AND g.name = CASE v.key
     WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
     WHEN 4 THEN (SELECT x.credential FROM destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook')
-    ELSE (SELECT j.pool FROM job_options j WHERE j.seq = d.seq AND j.pool GLOB 'django.*' AND j.pool <> d.handler) END
+    WHEN 5 THEN (SELECT j.pool FROM job_options j WHERE j.seq = d.seq AND j.pool GLOB 'django.*' AND j.pool <> d.handler)
+    WHEN 6 THEN d.handler || char(31) || d.tenant
+    WHEN 7 THEN char(30) || d.tenant WHEN 8 THEN char(30) || d.handler || char(31) || d.tenant
+    ELSE CASE WHEN d.handler = 'webhook' THEN char(30) || d.destination END END
 )
 
 -- name: gate_spend (sqlite)
@@ -50,11 +53,30 @@ WHERE gate IN (SELECT value FROM json_each(?1)) AND given_away = 0
   AND EXISTS (SELECT 1 FROM delivery_state s
               WHERE s.seq = permit.seq AND s.fence = permit.fence AND s.disposition = 1 AND s.leased_until <= ?2)
 
--- name: permits_prune (sqlite)
--- Delete the permits of leases that have ended. ?1 gates (JSON array)
-DELETE FROM permit
-WHERE gate IN (SELECT value FROM json_each(?1))
-  AND NOT EXISTS (SELECT 1 FROM delivery_state s WHERE s.seq = permit.seq AND s.fence = permit.fence AND s.disposition = 1)
+-- name: permits_prune
+-- Delete the permits of leases that have ended. The gates must be locked. $1 gates
+DELETE FROM {schema}.permit AS p
+WHERE p.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+  AND (SELECT 1 FROM {schema}.delivery_state s WHERE s.seq = p.seq AND s.fence = p.fence AND s.disposition + 0 = 1) IS NULL
+
+-- name: leases_with_names (postgres)
+-- Each lease's seq, fence, handler, destination and tenant, whether or not it has expired.
+SELECT s.seq, s.fence, d.handler, d.destination, d.tenant
+FROM {schema}.delivery_state s
+CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
+WHERE s.disposition <= 1
+  AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= (SELECT {schema}.clock_us()) + 3600000000
+  AND s.disposition = 1
+
+-- name: leases_with_names (sqlite)
+SELECT s.seq, s.fence, d.handler, d.destination, d.tenant
+FROM delivery_state s INDEXED BY delivery_state_leased CROSS JOIN delivery d ON d.seq = s.seq WHERE s.disposition = 1
+
+-- name: permit_grant
+-- Give an existing lease a permit, unless it has or had one. $1 kind $2 name $3 seq $4 fence
+INSERT INTO {schema}.permit AS p (gate, seq, fence)
+SELECT g.gate, $3::bigint, $4::bigint FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
+ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0 WHERE p.fence <> excluded.fence
 
 -- name: permits_of_leases (postgres)
 -- Create permits for existing leases when a concurrency limit is added. An expired lease counts until a claim revokes
@@ -70,6 +92,7 @@ WHERE s.disposition <= 1
   AND ($3::text = CASE $2::smallint WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
                   ELSE (SELECT x.credential FROM {schema}.destination x
                         WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+       OR ($2::smallint = 3 AND $3::text = d.handler || chr(31) || d.tenant)
        OR ($2::smallint = 1 AND starts_with($3::text, 'django.')
            AND $3::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
 ORDER BY s.seq
@@ -83,6 +106,7 @@ WHERE s.disposition = 1
   AND (?3 = CASE ?2 WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
             ELSE (SELECT x.credential FROM destination x
                   WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
+       OR (?2 = 3 AND ?3 = d.handler || char(31) || d.tenant)
        OR (?2 = 1 AND ?3 GLOB 'django.*' AND ?3 = (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)))
 
 -- name: permits_drop

@@ -41,7 +41,8 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
     for item, seq in made:
         for queue in _queues(tx, item):
             if queue.gate not in limits:
-                rows = tx.rows(sql("ceiling"), (int(queue.gate.kind), queue.gate.name))
+                template = queue.gate.template if queue.gate.kind is GateKind.TENANT else None
+                rows = tx.rows(sql("ceiling"), (int(queue.gate.kind), queue.gate.name, template and template.name))
                 limits[queue.gate] = (rows[0][0], rows[0][1]) if rows else None
             if limits[queue.gate] is not None:
                 items_by_queue.setdefault(queue, []).append((item, seq))

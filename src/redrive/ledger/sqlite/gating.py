@@ -9,10 +9,13 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain
 from typing import Final
 
 from redrive.domain import gates
-from redrive.domain.gates import Breaker, GateKind
+from redrive.domain.gates import Breaker, Gate, GateKind, inheriting_scopes
+from redrive.ledger.limits import inheritance
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.sqlite.waiters import PermitWaiters
@@ -21,6 +24,9 @@ PLACE_US: Final = 100_000
 """Polling interval at a concurrency limit. Workers are not notified when another worker frees a permit."""
 ROUTE_WIDE_KINDS: Final = (GateKind.ALL, GateKind.HANDLER)
 """Limit scopes that cover a whole route. If one is blocked, searching the route is pointless."""
+_OWN_GATES: Final = "[0,1,2,3,4,1,3]"
+_ALL_GATES: Final = "[0,1,2,3,4,1,3,3,3,2]"
+"""The kinds of the gates that ``gates_over`` looks up, without and with the inherited ones."""
 
 
 @dataclass(slots=True)
@@ -90,7 +96,10 @@ class ClaimLimits:
     def gates_for(self, seqs: Sequence[int]) -> list[list[GateRow]]:
         """Return the limit scopes of each delivery, with their remaining capacity computed."""
         scopes: list[list[GateRow]] = [[] for _ in seqs]
-        for index, *columns in json.loads(self._tx.rows(sql("gates_over"), (json.dumps(seqs),))[0][0]):
+        params = (json.dumps(seqs), _ALL_GATES if self._templates else _OWN_GATES)
+        if self._templates:
+            self._inherit_limits(params[0])
+        for index, *columns in json.loads(self._tx.rows(sql("gates_over"), params)[0][0]):
             scopes[index].append(
                 self._gate_rows.get(columns[0]) or self._gate_rows.setdefault(columns[0], GateRow(*columns))
             )
@@ -101,6 +110,16 @@ class ClaimLimits:
         if unmeasured:
             self._compute_capacity(list(unmeasured.values()))
         return scopes
+
+    @cached_property
+    def _templates(self) -> set[Gate]:
+        return set(inheritance.list_templates(self._tx))
+
+    def _inherit_limits(self, seqs_json: str) -> None:
+        """Insert the inherited gates that these deliveries lack."""
+        pairs = (inheriting_scopes(*names).items() for names in self._tx.rows(sql("delivery_names"), (seqs_json,)))
+        scopes = {scope for scope, template in chain.from_iterable(pairs) if template in self._templates}
+        inheritance.create_missing(self._tx, scopes)
 
     def is_blocked(self, own: Sequence[GateRow]) -> bool:
         """Return whether a pause, block or circuit breaker applies, and record when to try again."""

@@ -84,6 +84,7 @@ class BacklogGroup(NamedTuple):
         """The limit scopes that the deliveries belong to."""
         handlers = (Gate(GateKind.HANDLER, name) for name in handler_names(self.handler, self.pool))
         scopes = [Gate(GateKind.ALL), *handlers, Gate(GateKind.TENANT, self.tenant)]
+        scopes.append(Gate.for_tenant(self.tenant, handler=self.handler))
         if self.destination:
             scopes.append(Gate(GateKind.DESTINATION, self.destination))
         if self.credential:

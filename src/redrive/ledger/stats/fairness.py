@@ -15,10 +15,12 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats import backlog
-from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US, is_gate_closed
+from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US
+from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables.stuck import read_reports
 from redrive.ledger.tx import Tx
 
@@ -53,6 +55,8 @@ class LimitStatistics(Record):
     concurrency: int | None
     in_use: int
     places_used: float | None
+    handler: str | None = None
+    """The handler, if the scope has only one handler's deliveries of the tenant ``name``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +105,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     since -= since % MINUTE
     elapsed_us = now - since
     gate_views = gates.list_gates(tx, now)
-    weights = {view.name: view.weight for view in gate_views if view.kind == GateKind.TENANT.label}
+    weights = {view.name: view.weight for view in gate_views if view.weight != 1}
     tenants = [
         TenantStatistics(
             name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), wait_us // max(served, 1), max_wait
@@ -111,7 +115,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     tenants.sort(key=lambda stats: (-stats.dwell_us, stats.tenant))
     weighted_attempts = {stats.tenant: stats.served / stats.weight for stats in tenants}
     waiting_service, starved_count, throttled_count = _waiting_tenants(
-        tx, now, weighted_attempts, {view.gate for view in gate_views if is_gate_closed(view, now)}
+        tx, now, weighted_attempts, {scope_of(gate) for gate, room in free_capacities(tx, now).items() if not room}
     )
     served = sum(stats.served for stats in tenants)
     total_wait_us = sum(stats.dwell_us * stats.served for stats in tenants)
@@ -184,7 +188,7 @@ def _gate_statistics(
     started_count: float | None = None
     if view.kind == GateKind.ALL.label:
         started_count = float(served)
-    elif view.kind == GateKind.TENANT.label:
+    elif view.kind == GateKind.TENANT.label and not (view.handler or view.gate.is_template):
         started_count = weighted_attempts.get(view.name, 0.0) * view.weight
     per_second = None if started_count is None else started_count * 1e6 / elapsed_us
     rate_used = None
@@ -201,6 +205,7 @@ def _gate_statistics(
         concurrency=view.concurrency,
         in_use=view.in_use,
         places_used=None if view.concurrency is None else _rounded(view.in_use / view.concurrency),
+        handler=view.handler,
     )
 
 

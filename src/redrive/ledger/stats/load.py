@@ -25,6 +25,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -421,14 +422,14 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
 def limited_overloads(meter: LoadMeter) -> list[Load]:
     """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
     capacities = free_capacities(meter.tx, meter.now)
-    if all(gate.kind not in _MEASURED_KINDS for gate in capacities):
+    if not any(map(_is_measured, capacities)):
         return []
     scan, groups = scan_due(meter.tx, meter.now, None), defaultdict(list)
     for group in scan.groups:
         for scope in group.scopes:
             groups[scope].append(group)
     # Only a scope that cannot start its whole backlog at once, and that still receives work, can be overloaded.
-    measured = sorted(gate for gate in groups if gate.kind in _MEASURED_KINDS)
+    measured = sorted(filter(_is_measured, groups))
     behind = [gate for gate in measured if scan.total(groups[gate]).count > capacities[gate]]
     if behind:
         meter.load_arrivals([_EVERYTHING, *behind], meter.window_us)
@@ -438,6 +439,11 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
     meter.limits([scope for gate in backlogged for scope in meter.enclosing_scopes(gate)[0]])
     loads = (meter.load(gate, scan.total(groups[gate])) for gate in backlogged)
     return [load for load in loads if load.over]
+
+
+def _is_measured(gate: Gate) -> bool:
+    """Return whether a gate's overload is reported. A tenant that exceeds an inherited limit is expected to queue."""
+    return gate.kind in _MEASURED_KINDS and scope_of(gate) == gate and not (gate.is_template or gate.handler)
 
 
 def has_cleanup_worker(ledger: Ledger) -> bool:

@@ -91,7 +91,8 @@ class _ScanState:
 
 def limit_scopes(handler: str, tenant: str, destination: str) -> tuple[Gate, ...]:
     """Return the scopes whose limits can block some work, widest first."""
-    return Gate(GateKind.HANDLER, handler), Gate(GateKind.TENANT, tenant), Gate(GateKind.DESTINATION, destination)
+    tenant_scopes = Gate.for_tenant(tenant), Gate.for_tenant(tenant, handler=handler)
+    return Gate(GateKind.HANDLER, handler), *tenant_scopes, Gate(GateKind.DESTINATION, destination)
 
 
 class Scanner:

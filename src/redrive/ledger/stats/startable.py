@@ -61,7 +61,7 @@ def is_isolated_work_paused(tx: Tx, now: int, handlers: Collection[str]) -> bool
 
 def _admit(tx: Tx, now: int, scan: DueScan, cap: int) -> tuple[Count, int | None]:
     """Count up to ``cap`` deliveries that fit the free capacity of all their scopes, and return the oldest due time."""
-    capacities = dict(free_capacities(tx, now))
+    capacities = dict(scan.capacities)
     total, oldest, more = 0, None, scan.is_partial
     for group in sorted(scan.groups, key=lambda group: group.due_at):
         room = min([cap - total, *(capacities[scope] for scope in group.scopes)])

@@ -10,14 +10,26 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind, available_tokens, refilled_at
+from redrive.domain.gates import (
+    EACH,
+    FOREVER,
+    Breaker,
+    Gate,
+    GateKind,
+    available_tokens,
+    inheriting_scopes,
+    refilled_at,
+)
 from redrive.domain.identity import compute_share_id
 from redrive.domain.pools import handler_names
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.inheritance import inherited_gate, scope_of
 from redrive.ledger.records import Count
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import shared_result
@@ -51,6 +63,8 @@ class DueScan(NamedTuple):
     groups: list[DueGroup]
     is_partial: bool
     """Whether some flows were not read at all."""
+    capacities: Mapping[Gate, int] = MappingProxyType({})
+    """The number of attempts that each of the groups' scopes allows to start now."""
 
     def total(self, groups: Iterable[DueGroup]) -> Count:
         """Add up some of the groups."""
@@ -65,33 +79,53 @@ class DueWork:
     free: Count
     """Number of due deliveries that no limit scope blocks."""
     free_since: int | None
-    """Due time of the oldest delivery counted in ``free``."""
+    """Due time of the oldest delivery counted in ``free``, except those that queue for a busy inherited limit."""
     gated: Count
     opens_at: int | None
     """Earliest time at which a blocked delivery can start. None if all of them are paused indefinitely."""
 
 
-class Restriction(NamedTuple):
-    """The state of a scope that can keep attempts from starting."""
+class Restrictions:
+    """The state of every gate that limits attempts. Each tenant can have one, so only a few columns are read."""
 
-    capacity: int
-    """Number of attempts that may start now."""
-    reopens_at: int
-    """See :func:`reopens_at`."""
+    def __init__(self, tx: Tx, now: int) -> None:
+        self.capacities: dict[Gate, int] = {}
+        """The number of attempts that each gate allows to start now. An inherited gate is listed while it is in use."""
+        self.reopen_times: dict[Gate, int] = {}
+        """See :func:`reopens_at`."""
+        self.templates: dict[Gate, tuple[int | None, int | None]] = {}
+        """The burst and concurrency of each template that has either."""
+        self._overrides: dict[Gate, tuple[bool, bool]] = {}
+        """Whether a scope does without its template's rate, and without its concurrency."""
+        kinds, rows = tuple(GateKind), tx.rows(sql("gate_capacities"), (now,))
+        for kind, name, origin, exempt, interval_ns, burst, tat_ns, breaker, closed_until, permits in rows:
+            gate = Gate(kinds[kind], name)
+            tokens = None if interval_ns is None else available_tokens(tat_ns, interval_ns, burst, now)
+            if tokens == 0:
+                closed_until = max(closed_until, refilled_at(tat_ns, interval_ns, burst, 1))
+            capacity = _lowest(permits, tokens, 1 if breaker else None, 0 if closed_until > now else None)
+            if capacity is not None:
+                self.capacities[gate], self.reopen_times[gate] = max(0, capacity), closed_until
+            if name.endswith(EACH) and gate.is_template and (burst or permits):
+                self.templates[gate] = burst, permits
+            elif origin != gates.ADAPTIVE:
+                self._overrides[gate] = bool(exempt or burst), bool(exempt) or permits is not None
+
+    def idle_capacity(self, scope: Gate, template: Gate) -> int | None:
+        """Return the capacity that a scope inherits while it uses none of it, or None if that is unlimited."""
+        burst, concurrency = self.templates.get(template, (None, None))
+        has_rate, has_concurrency = self._overrides.get(scope, (False, False))
+        return _lowest(None if has_rate else burst, None if has_concurrency else concurrency)
+
+
+def _lowest(*allowances: int | None) -> int | None:
+    return min((allowance for allowance in allowances if allowance is not None), default=None)
 
 
 @shared_result
-def read_restrictions(tx: Tx, now: int) -> Mapping[Gate, Restriction]:
-    """Return every scope that limits attempts. Each tenant can have one, so this reads only the columns that matter."""
-    restrictions, kinds = {}, tuple(GateKind)
-    for kind, name, interval_ns, burst, tat_ns, breaker, closed_until, permits in tx.rows(sql("gate_capacities")):
-        tokens = None if interval_ns is None else available_tokens(tat_ns, interval_ns, burst, now)
-        if tokens == 0:
-            closed_until = max(closed_until, refilled_at(tat_ns, interval_ns, burst, 1))
-        allowances = (permits, tokens, 1 if breaker else None, 0 if closed_until > now else None)
-        if (capacity := min((n for n in allowances if n is not None), default=None)) is not None:
-            restrictions[Gate(kinds[kind], name)] = Restriction(max(0, capacity), closed_until)
-    return restrictions
+def read_restrictions(tx: Tx, now: int) -> Restrictions:
+    """Read the restrictions, once for a transaction with cached reads."""
+    return Restrictions(tx, now)
 
 
 def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> dict[Gate, int]:
@@ -100,7 +134,7 @@ def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> di
     Concurrency limits are excluded, since slots free up any time.
     """
     if scopes is None:
-        reopen_times = {gate: restriction.reopens_at for gate, restriction in read_restrictions(tx, now).items()}
+        reopen_times = read_restrictions(tx, now).reopen_times
     else:
         reopen_times = {view.gate: reopens_at(view) for view in gates.find_many(tx, now, scopes)}
     return {gate: until for gate, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
@@ -113,10 +147,9 @@ def reopens_at(view: GateView) -> int:
     return max(paused_until, breaker_until, view.blocked_until_at or 0, view.next_token_at or 0)
 
 
-@shared_result
 def free_capacities(tx: Tx, now: int) -> Mapping[Gate, int]:
     """Map each restricted scope to the number of attempts that it allows to start now."""
-    return {gate: restriction.capacity for gate, restriction in read_restrictions(tx, now).items()}
+    return read_restrictions(tx, now).capacities
 
 
 def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: RouteFilter | None = None) -> DueWork:
@@ -129,13 +162,18 @@ def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Route
     blocked = [group for group in scan.groups if not closed.keys().isdisjoint(group.scopes)]
     opens_at = min((max(closed.get(scope, 0) for scope in group.scopes) for group in blocked), default=FOREVER)
 
+    in_use = free_capacities(tx, now)
+
+    def is_paced(group: DueGroup) -> bool:
+        return any(scope_of(gate) != gate and in_use.get(gate, _UNLIMITED) < group.size for gate in group.scopes)
+
     def capped(count: Count, at_least: int = 0) -> Count:
         return Count(min(max(count.count, at_least), cap), count.more or count.count > cap)
 
     return DueWork(
         # Unread flows may be able to start, and an autoscaler must then start a worker.
         free=Count(0) if Gate(GateKind.ALL) in closed else capped(scan.total(free), int(scan.is_partial)),
-        free_since=min((group.due_at for group in free), default=None),
+        free_since=min((group.due_at for group in free if not is_paced(group)), default=None),
         gated=capped(scan.total(blocked)),
         opens_at=None if opens_at == FOREVER else opens_at,
     )
@@ -167,7 +205,8 @@ class _DueScanner:
     def __init__(self, tx: Tx, now: int, mine: RouteFilter | None, cap: int) -> None:
         self._tx, self._now, self._cap = tx, now, cap
         prefer_index_scans(tx, sort=False)
-        self._capacities = free_capacities(tx, now)
+        self._restrictions = read_restrictions(tx, now)
+        self._capacities = dict(self._restrictions.capacities)
         waiting_routes = pools.waiting_routes(tx, now)
         self._routes = {route.route_id: route for route in waiting_routes if mine is None or mine(route.route_id)}
         self._has_exceptions = bool(self._capacities) or len(self._routes) < len(waiting_routes)
@@ -186,13 +225,13 @@ class _DueScanner:
                 groups += self._group(part)
             else:
                 groups += _merge([*self._group(part), *self._count_by_flow(is_parked)], max)
-        return DueScan(groups, self._is_partial)
+        return DueScan(groups, self._is_partial, self._capacities)
 
     def _restricted_shares(self) -> str | None:
         """Return the shares whose flows can have a restriction of their own, or None if any share can."""
         names = defaultdict(list)
-        for gate in self._capacities:
-            names[gate.kind].append(gate.name)
+        for gate in self._capacities.keys() - self._restrictions.templates.keys():
+            names[gate.kind].append(scope_of(gate).subject)
         destinations = names[GateKind.DESTINATION]
         rows = self._tx.rows(sql("failures_destination_names"), (json.dumps(destinations),)) if destinations else []
         owners = [tenant for _, tenant, _ in rows if tenant]
@@ -203,16 +242,28 @@ class _DueScanner:
         return int_array(self._tx, [*sorted(map(compute_share_id, tenants)), *([0] if tenants else [])])
 
     def _read(self, *, only_aside: bool = False) -> list[_ScanRow]:
-        rows = self._tx.rows(sql("due_scan"), (self._now, self._cap + 1, self._shares, MAX_FLOWS + 1, only_aside))
+        # An idle inherited limit cannot delay a tenant that has no more due deliveries than it allows.
+        idle_capacity = _lowest(*chain.from_iterable(self._restrictions.templates.values()))
+        params = (self._now, self._cap + 1, self._shares, MAX_FLOWS + 1, only_aside, idle_capacity)
+        rows = self._tx.rows(sql("due_scan"), params)
         self._is_partial |= len(rows) > MAX_FLOWS or (only_aside and sum(row[2] for row in rows) > self._cap)
         return list(map(_ScanRow._make, rows))
 
-    def _scopes(self, route_id: int, *names: str | None) -> tuple[Gate, ...]:
-        """Return the restricted scopes of a flow, given its tenant, destination and credential scope if they matter."""
+    def _scopes(
+        self, route_id: int, tenant: str | None, destination: str | None, credential: str | None
+    ) -> tuple[Gate, ...]:
+        """Return the restricted gates of a flow, given its tenant, destination and credential scope if they matter."""
         route = self._routes[route_id]
         scopes = [Gate(GateKind.HANDLER, name) for name in handler_names(route.handler, route.pool)]
-        kinds = (GateKind.TENANT, GateKind.DESTINATION, GateKind.CREDENTIAL)
-        scopes += [Gate(kind, name) for kind, name in zip(kinds, names, strict=True) if name]
+        names = {GateKind.TENANT: tenant, GateKind.DESTINATION: destination, GateKind.CREDENTIAL: credential}
+        scopes += [Gate(kind, name) for kind, name in names.items() if name]
+        if tenant:
+            scopes.append(Gate.for_tenant(tenant, handler=route.handler))
+        if tenant and self._restrictions.templates:
+            for scope, template in inheriting_scopes(route.handler, destination or "", tenant).items():
+                if (capacity := self._restrictions.idle_capacity(scope, template)) is not None:
+                    scopes.append(inherited_gate(scope))
+                    self._capacities.setdefault(scopes[-1], capacity)
         return tuple(scope for scope in (Gate(GateKind.ALL), *scopes) if scope in self._capacities)
 
     def _group(self, rows: Iterable[_ScanRow]) -> list[DueGroup]:
@@ -233,7 +284,8 @@ class _DueScanner:
         A restricted flow is read only as far as its limits allow it to start, or for an even share of the budget.
         """
         groups = [] if is_parked else self._group(self._read(only_aside=True))
-        rows = self._tx.rows(sql("due_flows"), (is_parked, self._shares, MAX_FLOWS + 1))
+        shares = None if self._restrictions.templates else self._shares
+        rows = self._tx.rows(sql("due_flows"), (is_parked, shares, MAX_FLOWS + 1))
         self._is_partial |= len(rows) > MAX_FLOWS
         flows = [(row[:4], self._scopes(row[0], *row[4:])) for row in rows if row[0] in self._routes]
         even_share = max(1, self._cap // max(1, sum(bool(scopes) for _, scopes in flows)))

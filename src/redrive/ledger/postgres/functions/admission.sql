@@ -59,7 +59,16 @@ BEGIN
            min(a.destination) AS destination, min(a.tenant) AS tenant, min(a.share) AS share,
            array_agg(DISTINCT a.route) AS routes,
            array_agg(a.seq ORDER BY a.o) AS seqs, array_agg(a.call ORDER BY a.o) AS calls
-    FROM at a JOIN {schema}.gate g ON g.kind = a.at_kind AND g.name = a.at_name AND g.max_waiting IS NOT NULL
+    FROM at a CROSS JOIN LATERAL (
+      SELECT g.kind, g.name, g.max_waiting, g.when_full FROM {schema}.gate g
+      WHERE g.kind = a.at_kind AND g.name = a.at_name AND g.max_waiting IS NOT NULL
+      UNION ALL
+      SELECT g.kind, a.at_name, g.max_waiting, g.when_full FROM {schema}.gate g
+      WHERE g.kind = 3 AND g.name = '*' AND g.max_waiting IS NOT NULL
+        AND a.at_kind = 3 AND {schema}.inherits_limits_1(a.at_name)
+        AND NOT EXISTS (SELECT FROM {schema}.gate own
+                        WHERE own.kind = 3 AND own.name = a.at_name AND (own.max_waiting IS NOT NULL OR own.exempt = 1))
+    ) g
     GROUP BY g.kind, g.name, g.max_waiting, g.when_full,
              CASE WHEN g.kind = 2 THEN a.handler END, CASE WHEN g.kind <> 1 THEN a.tenant END
     ORDER BY g.kind DESC, g.name, min(a.o)

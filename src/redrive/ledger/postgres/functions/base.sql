@@ -252,7 +252,9 @@ CREATE OR REPLACE FUNCTION {schema}.wake_for_scope() RETURNS trigger LANGUAGE pl
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF TG_TABLE_NAME = 'gate' THEN
-    INSERT INTO {schema}.parking_wakeup (target) VALUES ({schema}.scope_key(OLD.kind, OLD.name)) ON CONFLICT DO NOTHING;
+    IF TG_OP <> 'DELETE' OR OLD.origin IS DISTINCT FROM 'inherited' THEN   -- such a gate is deleted only while it is open
+      INSERT INTO {schema}.parking_wakeup (target) VALUES ({schema}.scope_key(OLD.kind, OLD.name)) ON CONFLICT DO NOTHING;
+    END IF;
   ELSE
     INSERT INTO {schema}.parking_wakeup (target) VALUES ({schema}.scope_key(4, OLD.credential)) ON CONFLICT DO NOTHING;
   END IF;

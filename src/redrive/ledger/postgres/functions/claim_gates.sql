@@ -11,6 +11,7 @@ CREATE OR REPLACE FUNCTION {schema}.gates_of_1(of_handler text, of_destination t
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
   FROM (VALUES (0::smallint, ''), (1::smallint, of_handler), (2::smallint, of_destination), (3::smallint, of_tenant),
+               (3::smallint, of_handler || chr(31) || of_tenant),
                (4::smallint, (SELECT d.credential FROM {schema}.destination d
                               WHERE d.destination_id = of_destination AND of_handler = 'webhook'
                                 AND (SELECT max(x.kind) FROM {schema}.gate x) = 4))) v (kind, name)
@@ -18,8 +19,22 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   WHERE v.kind >= (SELECT min(x.kind) FROM {schema}.gate x)   -- evaluated once, like the maximum
 $$;
 
--- Return all limit scopes of a delivery, which include that of its Django queue: see domain/pools.py.
-CREATE OR REPLACE FUNCTION {schema}.gates_of_2(of_seq bigint, of_handler text, of_destination text, of_tenant text)
+-- Return whether a tenant inherits limits from the scopes named *. See Gate.template in domain/gates.py.
+CREATE OR REPLACE FUNCTION {schema}.inherits_limits_1(of_tenant text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+  SELECT of_tenant NOT IN ('default', 'redrive.alerts', '*')
+$$;
+
+-- Return the scopes of a delivery that can inherit limits, and the names of their templates.
+CREATE OR REPLACE FUNCTION {schema}.inheriting_scopes_1(of_handler text, of_destination text, of_tenant text)
+RETURNS TABLE (kind smallint, name text, template text) LANGUAGE sql IMMUTABLE AS $$
+  SELECT v.*
+  FROM (VALUES (3::smallint, of_tenant, '*'), (3::smallint, of_handler || chr(31) || of_tenant, of_handler || chr(31) || '*'),
+               (2::smallint, of_destination, '*')) v (kind, name, template)
+  WHERE CASE v.kind WHEN 2 THEN of_handler = 'webhook' ELSE {schema}.inherits_limits_1(of_tenant) END
+$$;
+
+-- Return a delivery's gates without the inherited ones. They include that of its Django queue: see domain/pools.py.
+CREATE OR REPLACE FUNCTION {schema}.own_gates_of_1(of_seq bigint, of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.* FROM {schema}.gates_of_1(of_handler, of_destination, of_tenant) g
   UNION ALL
@@ -29,7 +44,17 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
     AND g.kind = 1 AND g.name = (SELECT o.pool FROM {schema}.job_options o
                                  WHERE o.seq = of_seq AND starts_with(o.pool, 'django.') AND o.pool <> of_handler)
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.gates_of_2 TO PUBLIC;   -- see claim_parking.sql
+
+-- Return all gates of a delivery.
+CREATE OR REPLACE FUNCTION {schema}.gates_of_2(of_seq bigint, of_handler text, of_destination text, of_tenant text)
+RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
+  SELECT g.* FROM {schema}.own_gates_of_1(of_seq, of_handler, of_destination, of_tenant) g
+  UNION ALL
+  SELECT g.* FROM {schema}.inheriting_scopes_1(of_handler, of_destination, of_tenant) s
+  CROSS JOIN LATERAL (SELECT g.* FROM {schema}.gate g WHERE g.kind = s.kind AND g.name = chr(30) || s.name OFFSET 0) g
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.inherits_limits_1, {schema}.inheriting_scopes_1, {schema}.own_gates_of_1,
+  {schema}.gates_of_2 TO PUBLIC;   -- see claim_parking.sql
 
 -- Return each flow's limits, tenant weight and state, based on one of its deliveries. The states are:
 --
@@ -46,10 +71,12 @@ LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
   left_out jsonb := nullif(current_setting('redrive.without', true), '');
+  seqs bigint[]; handlers text[]; templates text[];
 BEGIN
   SELECT array_agg(coalesce(x.state, 0) ORDER BY c.o), array_agg(coalesce(x.weight, 1) ORDER BY c.o),
-         array_agg(x.limits ORDER BY c.o), array_agg(x.opens_at ORDER BY c.o)
-  INTO states, weights, limits, opens
+         array_agg(x.limits ORDER BY c.o), array_agg(x.opens_at ORDER BY c.o), array_agg(x.seq ORDER BY c.o),
+         array_agg(DISTINCT x.handler COLLATE "C")
+  INTO states, weights, limits, opens, seqs, handlers
   FROM unnest(f_share, f_flow) WITH ORDINALITY c (share, flow, o)
   LEFT JOIN LATERAL (
     SELECT CASE WHEN count(d.handler) = 0 THEN 3
@@ -72,7 +99,8 @@ BEGIN
                             CASE WHEN g.breaker = 2 THEN (SELECT s.leased_until FROM {schema}.delivery_state s
                                                           WHERE s.seq = g.probe_seq AND s.fence = g.probe_fence
                                                             AND s.disposition + 0 = 1) END))
-             AS opens_at
+             AS opens_at,
+           max(d.seq) AS seq, max(d.handler COLLATE "C") AS handler
     FROM (
       SELECT d.seq, d.handler, d.destination, d.tenant
       FROM (SELECT s.seq FROM {schema}.delivery_state s
@@ -82,8 +110,12 @@ BEGIN
       JOIN {schema}.delivery d ON d.seq = s.seq
       UNION ALL
       SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo
-    ) d LEFT JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g ON true
+    ) d LEFT JOIN LATERAL {schema}.own_gates_of_1(d.seq, d.handler, d.destination, d.tenant) g ON true
   ) x ON true;
+  templates := {schema}.templates_of_1(handlers);
+  IF templates <> '{}' THEN
+    SELECT i.* INTO states, limits, opens FROM {schema}.inherit_limits_1(templates, seqs, now_us, states, limits, opens) i;
+  END IF;
 END
 $$;
 
@@ -300,10 +332,16 @@ BEGIN
   SELECT x.gate, s.seq, s.fence
   FROM unnest(p_seq, p_limits) r (seq, limits)
   CROSS JOIN LATERAL unnest(string_to_array(r.limits, ',')) l (gate)
-  JOIN {schema}.gate x ON x.gate = l.gate::bigint AND x.concurrency IS NOT NULL
+  -- OFFSET 0 forces one index probe per lease. A join would compare each lease with every limit in the ledger.
+  CROSS JOIN LATERAL (SELECT x.gate FROM {schema}.gate x WHERE x.gate = l.gate::bigint AND x.concurrency IS NOT NULL
+                      OFFSET 0) x
   JOIN {schema}.delivery_state s ON s.seq = r.seq AND s.disposition + 0 = 1
   ORDER BY x.gate, s.seq
   ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0;
+  IF NOT EXISTS (SELECT FROM {schema}.gate x WHERE x.gate = ANY (g_gates) AND x.breaker > 0) THEN
+    probes := '{}';
+    RETURN;
+  END IF;
   WITH probe AS (
     UPDATE {schema}.gate x
     SET breaker = 2, breaker_since = CASE WHEN x.breaker = 2 THEN x.breaker_since ELSE now_us END,
@@ -323,7 +361,8 @@ END
 $$;
 
 -- Return when to retry exhausted limits: once 50 ms worth of rate tokens has accumulated, or after 100 ms for a
--- concurrency permit. full_up is true if any of the scopes has a concurrency limit.
+-- concurrency permit or an inherited gate that was deleted during the claim. full_up is true if any of the scopes has
+-- a concurrency limit.
 CREATE OR REPLACE FUNCTION {schema}.opens_1(of_gates bigint[], now_us bigint, OUT open_at bigint, OUT full_up boolean)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -332,6 +371,6 @@ BEGIN
                   ELSE now_us + 100000 END),
          coalesce(bool_or(g.concurrency IS NOT NULL), false)
   INTO open_at, full_up
-  FROM {schema}.gate g WHERE g.gate = ANY (of_gates);
+  FROM unnest(of_gates) n (gate) LEFT JOIN LATERAL (SELECT g.* FROM {schema}.gate g WHERE g.gate = n.gate OFFSET 0) g ON true;
 END
 $$;

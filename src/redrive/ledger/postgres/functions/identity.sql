@@ -139,6 +139,8 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.share_of(tenant text) RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT greatest(1, {schema}.number_of({schema}.derive('share', {schema}.item('s', {schema}.utf8(tenant)))))
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.share_of, {schema}.number_of, {schema}.derive, {schema}.item, {schema}.utf8
+TO PUBLIC;   -- claims call them: see claim_parking.sql
 
 CREATE OR REPLACE FUNCTION {schema}.payload_hash(content_type text, payload bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$

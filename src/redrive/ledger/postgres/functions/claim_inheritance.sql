@@ -1,0 +1,72 @@
+-- Limits that tenants and webhook destinations inherit from the scopes named *. ledger/limits/inheritance.py explains
+-- the rules, and applies them on SQLite. These functions rely on the planner settings of their caller, reserve_3.
+
+-- Return the templates with a rate or concurrency that can cover these handlers' deliveries, each as its kind and name.
+CREATE OR REPLACE FUNCTION {schema}.templates_of_1(handlers text[]) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(
+    SELECT t.kind || t.name
+    FROM (SELECT 3::smallint, '*' UNION ALL SELECT 2::smallint, '*'
+          UNION ALL SELECT 3::smallint, h.name || chr(31) || '*' FROM unnest(handlers) h (name)) t (kind, name)
+    WHERE (SELECT g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL FROM {schema}.gate g
+           WHERE g.kind = t.kind AND g.name = t.name));
+END
+$$;
+
+-- Take the lock for inserting a tenant's inherited gates, unless another claim has it. Waiting for that claim's insert
+-- could deadlock. Each of the 64 locks covers a range of shares, so a claim needs few, and workers rarely meet.
+CREATE OR REPLACE FUNCTION {schema}.try_inheritance_lock_1(of_tenant text) RETURNS boolean LANGUAGE sql AS $$
+  SELECT pg_try_advisory_xact_lock(hashtextextended('redrive inheritance of {schema}', {schema}.share_of(of_tenant) >> 57))
+$$;
+
+-- Add the inherited gates to a result of gates_over_1, and insert those that are missing. seqs has one delivery of each
+-- flow. A flow is blocked for 20 ms if another claim is inserting its gate.
+CREATE OR REPLACE FUNCTION {schema}.inherit_limits_1(templates text[], seqs bigint[], now_us bigint, INOUT states int[],
+                                                     INOUT limits text[], INOUT opens bigint[])
+LANGUAGE plpgsql AS $$
+DECLARE
+  inherited record;
+BEGIN
+  FOR inherited IN
+    WITH scope AS MATERIALIZED (
+      SELECT f.position, s.kind, s.name, s.template, d.tenant, g.gate, g.is_limited
+      FROM unnest(seqs, states) WITH ORDINALITY f (seq, state, position)
+      CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
+      CROSS JOIN LATERAL {schema}.inheriting_scopes_1(d.handler, d.destination, d.tenant) s
+      LEFT JOIN LATERAL (SELECT g.gate, g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL AS is_limited
+                         FROM {schema}.gate g WHERE g.kind = s.kind AND g.name = chr(30) || s.name OFFSET 0) g ON true
+      WHERE f.state < 2 AND s.kind || s.template = ANY (templates)
+    ), created AS (
+      INSERT INTO {schema}.gate AS g (kind, name, origin, tokens, per_us, interval_ns, burst, concurrency)
+      SELECT s.kind, chr(30) || s.name, 'inherited', CASE WHEN i.takes_rate THEN t.tokens END,
+             CASE WHEN i.takes_rate THEN t.per_us END, CASE WHEN i.takes_rate THEN t.interval_ns END,
+             CASE WHEN i.takes_rate THEN t.burst END, CASE WHEN i.takes_concurrency THEN t.concurrency END
+      FROM scope s
+      CROSS JOIN LATERAL (SELECT t.* FROM {schema}.gate t WHERE t.kind = s.kind AND t.name = s.template OFFSET 0) t
+      LEFT JOIN LATERAL (SELECT own.* FROM {schema}.gate own
+                         WHERE own.kind = s.kind AND own.name = s.name AND own.origin IS DISTINCT FROM 'answers'
+                         OFFSET 0) own ON true
+      CROSS JOIN LATERAL (SELECT own.exempt IS NULL AND own.tokens IS NULL,
+                                 own.exempt IS NULL AND own.concurrency IS NULL) i (takes_rate, takes_concurrency)
+      -- A destination can receive several tenants' events, so its owner chooses the lock.
+      WHERE CASE WHEN s.gate IS NULL THEN {schema}.try_inheritance_lock_1(
+              CASE s.kind WHEN 3 THEN s.tenant
+                ELSE coalesce((SELECT x.tenant FROM {schema}.destination x WHERE x.destination_id = s.name), s.name) END) END
+      ON CONFLICT (kind, name) DO NOTHING
+      RETURNING g.kind, g.name, g.gate, g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL AS is_limited
+    )
+    SELECT s.position, coalesce(s.gate, n.gate) AS gate, coalesce(s.is_limited, n.is_limited) AS is_limited
+    FROM scope s LEFT JOIN created n ON s.gate IS NULL AND n.name = chr(30) || s.name AND n.kind = s.kind
+  LOOP
+    IF inherited.gate IS NULL THEN
+      states[inherited.position] := 2;
+      opens[inherited.position] := now_us + 20000;
+    ELSIF inherited.is_limited THEN
+      states[inherited.position] := greatest(1, states[inherited.position]);
+      limits[inherited.position] := concat_ws(',', limits[inherited.position], inherited.gate);
+    END IF;
+  END LOOP;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.templates_of_1, {schema}.try_inheritance_lock_1, {schema}.inherit_limits_1
+TO PUBLIC;   -- see claim_parking.sql

@@ -1,0 +1,6 @@
+-- Limits that each tenant or webhook destination inherits: see limits/inheritance.py. Older releases keep working until
+-- the first such limit is set.
+
+ALTER TABLE gate ADD COLUMN exempt INTEGER;   -- 1, or null if the scope inherits
+
+CREATE INDEX gate_template ON gate (kind, name) WHERE name = '*' OR substr(name, -2) = char(31, 42);

@@ -1,0 +1,244 @@
+"""Limits that each tenant or webhook destination inherits from a scope named ``*``."""
+
+from collections import Counter
+
+import pytest
+from tests.support.fair_support import JOB, LEASE, QueueHarness
+from tests.support.reads_support import LEDGERS, POLICY, ledger_location, opened
+
+from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.units import HOUR, MINUTE, SECOND
+from redrive.errors import Conflict, InvalidInput
+from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.insight.why import Insight
+from redrive.ledger.limits import adaptive_rate, gates
+from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.records import Count
+from redrive.ledger.stats import fleet
+from redrive.operations.limits import Limits, activate_stored_templates
+from redrive.operations.pausing import Pausing
+
+pytestmark = pytest.mark.promise("limits-inherited")
+EACH_TENANT, EACH_DESTINATION = Gate.for_tenant("*"), Gate(GateKind.DESTINATION, "*")
+EXPORT, WEBHOOK = ("export", 1), ("webhook", 1)
+
+
+@pytest.fixture(params=LEDGERS)
+def harness(request, tmp_path):
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
+
+
+@pytest.fixture
+def queue(harness):
+    return QueueHarness(harness)
+
+
+@pytest.fixture
+def limits(harness):
+    return Limits(harness.ledger)
+
+
+def claim_all(queue, routes=(JOB,)):
+    leases = []
+    while claimed := queue.claim(100, routes=routes).leases:
+        leases += claimed
+    return leases
+
+
+def by_tenant(leases):
+    return dict(Counter(lease.tenant for lease in leases))
+
+
+def add(queue, count, *tenants, **fields):
+    for tenant in tenants:
+        queue.add(count, tenant=tenant, destination="", **fields)
+
+
+def test_each_tenant_has_its_own_concurrency_from_its_first_job_except_default_and_alerts(queue, limits):
+    limits.set(EACH_TENANT, concurrency=2)
+    add(queue, 5, "acme", "globex", "default", "redrive.alerts")
+    leases = claim_all(queue)
+    assert by_tenant(leases) == {"acme": 2, "globex": 2, "default": 5, "redrive.alerts": 5}
+    add(queue, 5, "late")
+    queue.end([next(lease for lease in leases if lease.tenant == "acme")])
+    assert by_tenant(claim_all(queue)) == {"acme": 1, "late": 2}
+
+
+def test_each_tenant_has_its_own_token_bucket_which_cleanup_does_not_refill(harness, queue, limits):
+    limits.set(EACH_TENANT, rate="1/min", burst=2)
+    add(queue, 5, "acme", "globex")
+    queue.end(leases := claim_all(queue))
+    assert by_tenant(leases) == {"acme": 2, "globex": 2}
+    harness.pass_time(MINUTE)
+    clean_up(harness.ledger)
+    assert by_tenant(claim_all(queue)) == {"acme": 1, "globex": 1}
+
+
+def test_named_tenant_inherits_the_fields_that_it_omits_unless_it_is_exempt(queue, limits):
+    limits.set(EACH_TENANT, concurrency=2, rate="1/h", burst=4)
+    limits.set(Gate.for_tenant("gold"), concurrency=20)
+    limits.set(Gate.for_tenant("fast"), rate="1/s", burst=50)
+    limits.set(Gate.for_tenant("heavy"), weight=3)
+    limits.set(Gate.for_tenant("free"), exempt=True)
+    add(queue, 9, "gold", "fast", "heavy", "free")
+    assert by_tenant(claim_all(queue)) == {"gold": 4, "fast": 2, "heavy": 2, "free": 9}
+    gold = next(view for view in limits.list() if view.name == "gold")
+    assert (gold.rate, gold.tokens, gold.in_use, gold.inherited) == ("1/h", 0, 4, ("rate",))
+    assert gold.limit == Limit(concurrency=20)
+    assert [view.name for view in limits.list()] == ["*", "fast", "free", "gold", "heavy"]
+
+
+def test_handlers_limit_for_each_tenant_leaves_other_handlers_alone(queue, limits):
+    limits.set(Gate.for_tenant("*", handler="export"), concurrency=1)
+    limits.set(Gate.for_tenant("gold", handler="export"), concurrency=2)
+    add(queue, 3, "acme", "globex", "gold", handler="export")
+    add(queue, 3, "acme")
+    started = Counter((lease.handler, lease.tenant) for lease in claim_all(queue, (JOB, EXPORT)))
+    assert started == {("export", "acme"): 1, ("export", "globex"): 1, ("export", "gold"): 2, ("job", "acme"): 3}
+
+
+def test_each_webhook_destination_keeps_its_limit_beside_an_adaptive_rate_and_jobs_have_none(harness, queue, limits):
+    limits.set(EACH_DESTINATION, concurrency=2)
+    harness._subscribe("acme", ["dst_a", "dst_b"], "order.paid", POLICY, None)
+    for number in range(4):
+        harness.publish(f"event{number}", ["dst_a", "dst_b"])
+    queue.add(4, destination="crm")
+    change = {Gate(GateKind.DESTINATION, "dst_a"): adaptive_rate.RateChange(Rate.parse("900/s"), is_new=True)}
+    harness.ledger.transact_sync(lambda tx, now: adaptive_rate.apply(tx, now, change))
+    started = Counter(lease.destination for lease in claim_all(queue, (JOB, WEBHOOK)))
+    assert started == {"dst_a": 2, "dst_b": 2, "crm": 4}
+    view = harness.ledger.read_sync(lambda tx: gates.find(tx, harness.now, *change))
+    assert (view.rate, view.origin, view.in_use, view.inherited) == ("900/s", "answers", 2, ("concurrency",))
+
+
+@pytest.mark.parametrize("handler", [None, "job"])
+def test_changes_count_the_running_attempts_and_wake_the_waiting_ones(harness, queue, limits, handler):
+    template, acme = Gate.for_tenant("*", handler=handler), Gate.for_tenant("acme", handler=handler)
+    add(queue, 20, "acme")
+    running = queue.claim(3).leases
+
+    def count_started():
+        harness.pass_time(SECOND)
+        running.extend(started := claim_all(queue))
+        return len(started)
+
+    limits.set(template, concurrency=4)
+    assert [count_started(), count_started()] == [1, 0]
+    limits.set(template, concurrency=5)
+    assert [count_started(), count_started()] == [1, 0]
+    limits.set(acme, concurrency=7)
+    assert count_started() == 2
+    queue.end(running[:3])
+    limits.clear(acme)
+    assert [count_started(), count_started()] == [1, 0]
+    limits.clear(template)
+    assert count_started() == 12
+
+
+def test_pause_removes_no_ceiling(harness, queue, limits):
+    limits.set(EACH_TENANT, concurrency=2)
+    add(queue, 5, "acme")
+    assert len(queue.claim(1).leases) == 1
+    Pausing(harness.ledger).pause(Gate.for_tenant("acme"), reason="test")
+    assert claim_all(queue) == []
+    Pausing(harness.ledger).resume(Gate.for_tenant("acme"), reason="test")
+    clean_up(harness.ledger)
+    assert len(claim_all(queue)) == 1
+
+
+def test_idle_tenants_leave_no_gate_or_permit(harness, queue, limits):
+    limits.set(EACH_TENANT, concurrency=2, rate="10/s", burst=5)
+    limits.set(Gate.for_tenant("gold"), concurrency=9)
+    add(queue, 1, "acme", "gold", "busy")
+    queue.end(lease for lease in claim_all(queue) if lease.tenant != "busy")
+    harness.pass_time(SECOND)
+    assert clean_up(harness.ledger)
+    assert sorted(name.strip("\x1e") for (name,) in harness.ask("SELECT name FROM @gate")) == ["*", "busy", "gold"]
+    assert harness.ask("SELECT count(*) FROM @permit") == [(1,)]
+    assert not clean_up(harness.ledger)
+
+
+def test_expired_lease_that_lost_its_place_cannot_be_extended_after_cleanup(harness, queue, limits):
+    limits.set(EACH_TENANT, concurrency=1)
+    add(queue, 2, "acme")
+    (stale,) = claim_all(queue)
+    harness.pass_time(LEASE + SECOND)
+    queue.end(claim_all(queue))
+    clean_up(harness.ledger)
+    assert queue.extend(stale) == {stale.seq}
+
+
+def test_each_tenant_has_its_own_queue_depth_limit(harness, queue, limits):
+    limits.set(EACH_TENANT, max_waiting=2)
+    limits.set(Gate.for_tenant("gold"), max_waiting=3)
+    limits.set(Gate.for_tenant("heavy"), weight=2)
+    limits.set(Gate.for_tenant("free"), exempt=True)
+    for _ in range(5):
+        add(queue, 1, "acme", "globex", "gold", "heavy", "free", "default")
+    accepted = dict(harness.ask("SELECT tenant, count(*) FROM @delivery GROUP BY tenant"))
+    assert accepted == {"acme": 2, "globex": 2, "gold": 3, "heavy": 2, "free": 5, "default": 5}
+
+
+@pytest.mark.parametrize("limit", [{"concurrency": 2}, {"rate": "1/h", "burst": 2}], ids=["concurrency", "rate"])
+@pytest.mark.parametrize("handler", [None, "job"])
+def test_throttled_work_is_explained_and_is_neither_startable_nor_an_incident(harness, queue, limits, limit, handler):
+    template = Gate.for_tenant("*", handler=handler)
+    limits.set(template, **limit)
+    add(queue, 6, "acme")
+    add(queue, 1, "small")
+
+    def due():
+        return harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now))
+
+    assert due().startable == Count(3)
+    leases = queue.claim(10, lease_us=HOUR).leases
+    queue.end(lease for lease in leases if lease.tenant == "small" or "rate" in limit)
+    harness.pass_time(25 * MINUTE if "rate" in limit else 40 * MINUTE)
+    harness.register("later")
+    assert (due().startable, due().oldest_due_us) == (Count(0), None)
+
+    insight = Insight(harness.ledger)
+    blockers = [blocker for blocker in insight.health().blockers if blocker.code is not BlockerCode.HANGING]
+    assert [(blocker.code.value, blocker.severity, blocker.tenant) for blocker in blockers] == [
+        (next(iter(limit)), BlockerSeverity.INFO, "acme")
+    ]
+    assert str(template) in blockers[0].summary
+    assert str(template) in str(insight.why(tenant="acme").as_dict())
+
+
+def test_first_ceiling_is_refused_beside_an_older_worker(harness, limits):
+    harness.change("UPDATE @worker SET version = '0.9.0'")
+    for gate in (EACH_TENANT, EACH_DESTINATION, Gate.for_tenant("acme", handler="job")):
+        with pytest.raises(Conflict):
+            limits.set(gate, concurrency=2)
+        with pytest.raises(Conflict):
+            Limits(harness.ledger, {gate: Limit(concurrency=2)}).apply()
+    assert limits.list() == []
+
+
+def test_template_that_an_earlier_release_stored_becomes_active_with_a_warning(harness, queue, caplog):
+    harness.change("UPDATE @worker SET version = '0.9.0'")
+    add(queue, 5, "acme")
+    assert len(queue.claim(1).leases) == 1
+    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
+    activate_stored_templates(harness.ledger)
+    assert [record.levelname for record in caplog.records if "tenant *" in record.getMessage()] == ["WARNING"]
+    assert len(claim_all(queue)) == 1
+
+
+@pytest.mark.parametrize(
+    ("gate", "limit", "param"),
+    [
+        (EACH_TENANT, Limit(weight=2), "weight"),
+        (EACH_TENANT, Limit(exempt=True), "exempt"),
+        (EACH_DESTINATION, Limit(max_waiting=5), "max_waiting"),
+        (Gate.for_tenant("*", handler="job"), Limit(max_waiting=5), "max_waiting"),
+        (Gate.for_tenant("*", handler="django.default"), Limit(concurrency=1), "handler"),
+        (Gate.for_tenant("\x1eacme"), Limit(concurrency=1), "tenant"),
+    ],
+)
+def test_limit_that_would_not_be_enforced_is_refused(gate, limit, param):
+    with pytest.raises(InvalidInput) as error:
+        gates.validate_limit(gate, limit)
+    assert error.value.param == param
