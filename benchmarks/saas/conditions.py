@@ -20,6 +20,7 @@ LONGER_JOBS = 10
 ASYNC_SLOTS = 100
 SYNC_SLOTS = 16
 WEBHOOK_SLOTS = 2000
+TENANT_CONCURRENCY = 5
 
 
 def job_duration_s(number: int) -> float:

@@ -231,6 +231,28 @@ class PgQueuerQueue(PostgresQueue):
         queries.enqueue(handlers, payloads, [0] * len(numbers), **options)
 
 
+class DbosQueue(PostgresQueue):
+    unfinished_query = "SELECT 1 FROM dbos.workflow_status WHERE status <> 'SUCCESS'"
+    concurrency = SYNC_SLOTS
+
+    def install(self, url: str) -> None:
+        subprocess.run([*self.worker_command(), url], check=True, timeout=TIMEOUT_S)
+
+    def worker_command(self) -> Sequence[str]:
+        return sys.executable, "-m", f"{WORKERS}.dbos_worker"
+
+    def enqueue(self, numbers: range, **options: Any) -> None:
+        from dbos import DBOSClient
+
+        client = DBOSClient(system_database_url=self.local_url)
+        try:
+            for number in numbers:
+                job = {"workflow_name": self.handler(number), "queue_partition_key": self.rig.scattered_tenant(number)}
+                client.enqueue({"queue_name": "jobs", "app_version": "1", **job, **options}, number)
+        finally:
+            client.destroy()
+
+
 class GraphileQueue(PostgresQueue):
     unfinished_query = "SELECT 1 FROM graphile_worker.jobs"
 
