@@ -26,7 +26,7 @@ from redrive.ledger.limits.stored_gates import OPERATOR as OPERATOR
 from redrive.ledger.limits.stored_gates import StoredGate as StoredGate
 from redrive.ledger.limits.stored_gates import limit_params, list_rows, load_rows
 from redrive.ledger.records import Record, format_iso
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import NO_TENANT
 from redrive.ledger.tx import Tx, int_array
@@ -440,6 +440,7 @@ def delete_unused(tx: Tx, now: int) -> int:
 
 def delete_idle(tx: Tx, now: int, numbers: Collection[int]) -> None:
     """Delete the permits that finished attempts have left in these gates, and the inherited gates that are idle."""
+    prefer_index_scans(tx)
     # A claim may have granted a permit since the gates were chosen. It is visible to the statements after the lock.
     locked = int_array(tx, (number for (number,) in tx.rows(sql("gates_try_lock"), (int_array(tx, numbers),))))
     tx.post(sql("permits_prune"), (locked,))

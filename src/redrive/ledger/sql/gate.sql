@@ -257,13 +257,13 @@ ORDER BY g.gate
 
 -- name: gates_try_lock
 -- Lock those of the gates that no claim is using. $1 gates
-SELECT g.gate FROM {schema}.gate g WHERE g.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+SELECT g.gate FROM {schema}.gate g WHERE g.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
 FOR UPDATE SKIP LOCKED
 
 -- name: inherited_delete
 -- Delete those of the locked gates that are inherited, and have no permit and a full bucket. $1 gates $2 now
 DELETE FROM {schema}.gate AS g
-WHERE g.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+WHERE g.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
   AND g.origin = 'inherited' AND g.tat_ns <= $2::bigint * 1000
   AND (SELECT p.seq FROM {schema}.permit p WHERE p.gate = g.gate LIMIT 1) IS NULL
 

@@ -56,7 +56,7 @@ WHERE gate IN (SELECT value FROM json_each(?1)) AND given_away = 0
 -- name: permits_prune
 -- Delete the permits of leases that have ended. The gates must be locked. $1 gates
 DELETE FROM {schema}.permit AS p
-WHERE p.gate IN (SELECT k.value FROM unnest($1::text::bigint[]) AS k (value))
+WHERE p.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
   AND (SELECT 1 FROM {schema}.delivery_state s WHERE s.seq = p.seq AND s.fence = p.fence AND s.disposition + 0 = 1) IS NULL
 
 -- name: leases_with_names (postgres)

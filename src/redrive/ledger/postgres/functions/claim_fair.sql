@@ -161,6 +161,11 @@ BEGIN
                              greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
                              step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
 
+    -- Limits of single tenants are usually lower than the claim's size, but higher than each tenant's quota.
+    IF may_bind AND amount = rest AND array_to_string(limits, '') NOT LIKE '%+%' THEN
+      may_bind := NOT {schema}.quotas_fit_1(limits, dealt.f_quota, c.gates, c.gate_rooms);
+    END IF;
+
     room := c.room;
     starved := NULL;
     IF may_bind THEN

@@ -15,7 +15,8 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
                (4::smallint, (SELECT d.credential FROM {schema}.destination d
                               WHERE d.destination_id = of_destination AND of_handler = 'webhook'
                                 AND (SELECT max(x.kind) FROM {schema}.gate x) = 4))) v (kind, name)
-  JOIN {schema}.gate g ON g.kind = v.kind AND g.name = v.name
+  -- Inherited gates come and go faster than statistics. With a join, a plan made for few gates would read them all.
+  CROSS JOIN LATERAL (SELECT g.* FROM {schema}.gate g WHERE g.kind = v.kind AND g.name = v.name OFFSET 0) g
   WHERE v.kind >= (SELECT min(x.kind) FROM {schema}.gate x)   -- evaluated once, like the maximum
 $$;
 
@@ -185,6 +186,24 @@ END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.limits_bind_1 TO PUBLIC;   -- see claim_parking.sql
 
+-- Return whether every limit has room for the quotas of all its flows together.
+CREATE OR REPLACE FUNCTION {schema}.quotas_fit_1(limits text[], quotas int[], gates bigint[], rooms int[])
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+  gate bigint; at int;
+BEGIN
+  FOR i IN 1 .. cardinality(limits) LOOP
+    CONTINUE WHEN limits[i] IS NULL OR quotas[i] = 0;
+    FOREACH gate IN ARRAY string_to_array(limits[i], ',')::bigint[] LOOP
+      at := array_position(gates, gate);
+      rooms[at] := rooms[at] - quotas[i];
+    END LOOP;
+  END LOOP;
+  RETURN 0 <= ALL (rooms);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.quotas_fit_1 TO PUBLIC;   -- see claim_parking.sql
+
 -- Return the position in gates of the limit that allows the fewest leases, or null if limits is null.
 CREATE OR REPLACE FUNCTION {schema}.tightest_1(limits text, gates bigint[], rooms int[], OUT tightest int)
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
@@ -225,21 +244,35 @@ BEGIN
 END
 $$;
 
--- Call add_selected_1 for locked rows of several flows. shares, flows and limits are parallel arrays.
+-- Do what add_selected_1 does, for locked rows of several flows. shares, flows and limits are parallel arrays.
 CREATE OR REPLACE FUNCTION {schema}.add_limited_1(INOUT c {schema}.claim, places tid[], shares bigint[], flows bigint[],
                                                   limits text[])
 LANGUAGE plpgsql AS $$
 DECLARE
-  part record;
+  rooms int[] := c.gate_rooms;
+  used  int[] := c.gate_used;
+  seqs  bigint[]; own_limits text[]; own text; gate bigint; at int;
 BEGIN
   FOR i IN 1 .. cardinality(flows) LOOP
     flows[i] := flows[i] # shares[i];      -- see claim_parking.sql
   END LOOP;
-  FOR part IN SELECT limits[array_position(flows, s.flow # s.share)] AS gates, array_agg(s.ctid) AS ctids,
-                     array_agg(s.seq) AS seqs
-              FROM {schema}.delivery_state s WHERE s.ctid = ANY (places) GROUP BY 1 LOOP
-    c := {schema}.add_selected_1(c, part.ctids, part.seqs, part.gates);
+  SELECT array_agg(x.seq), array_agg(x.limits) INTO seqs, own_limits
+  FROM (SELECT s.seq, limits[array_position(flows, s.flow # s.share)] FROM {schema}.delivery_state s
+        WHERE s.ctid = ANY (places) OFFSET 0) x (seq, limits)
+  WHERE x.limits IS NOT NULL;
+  FOREACH own IN ARRAY coalesce(own_limits, '{}') LOOP
+    FOREACH gate IN ARRAY string_to_array(own, ',')::bigint[] LOOP
+      at := array_position(c.gates, gate);
+      rooms[at] := rooms[at] - 1;
+      used[at] := used[at] + 1;
+    END LOOP;
   END LOOP;
+  c.selected := c.selected || places;
+  c.room := c.room - cardinality(places);
+  c.limited_seqs := c.limited_seqs || seqs;
+  c.limited_limits := c.limited_limits || own_limits;
+  c.gate_rooms := rooms;
+  c.gate_used := used;
 END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.add_limited_1 TO PUBLIC;   -- see claim_parking.sql
@@ -320,9 +353,9 @@ CREATE OR REPLACE FUNCTION {schema}.charge_1(now_us bigint, g_gates bigint[], g_
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
-  UPDATE {schema}.gate x SET tat_ns = greatest(x.tat_ns, now_us * 1000) + u.used * x.interval_ns
-  FROM unnest(g_gates, g_used) u (gate, used)
-  WHERE x.gate = u.gate AND u.used > 0 AND x.interval_ns IS NOT NULL;
+  UPDATE {schema}.gate x
+  SET tat_ns = greatest(x.tat_ns, now_us * 1000) + g_used[array_position(g_gates, x.gate)] * x.interval_ns
+  WHERE x.gate = ANY (g_gates) AND x.interval_ns IS NOT NULL AND g_used[array_position(g_gates, x.gate)] > 0;
   IF NOT EXISTS (SELECT FROM {schema}.gate x
                  WHERE x.gate = ANY (g_gates) AND (x.concurrency IS NOT NULL OR x.breaker > 0)) THEN
     probes := '{}';
@@ -332,7 +365,7 @@ BEGIN
   SELECT x.gate, s.seq, s.fence
   FROM unnest(p_seq, p_limits) r (seq, limits)
   CROSS JOIN LATERAL unnest(string_to_array(r.limits, ',')) l (gate)
-  -- OFFSET 0 forces one index probe per lease. A join would compare each lease with every limit in the ledger.
+  -- OFFSET 0 forces one index probe per lease, as in gates_of_1.
   CROSS JOIN LATERAL (SELECT x.gate FROM {schema}.gate x WHERE x.gate = l.gate::bigint AND x.concurrency IS NOT NULL
                       OFFSET 0) x
   JOIN {schema}.delivery_state s ON s.seq = r.seq AND s.disposition + 0 = 1
@@ -349,7 +382,7 @@ BEGIN
     FROM unnest(p_seq, p_limits) r (seq, limits)
     CROSS JOIN LATERAL unnest(string_to_array(r.limits, ',')) l (gate)
     JOIN {schema}.delivery_state s ON s.seq = r.seq AND s.disposition + 0 = 1
-    WHERE x.gate = l.gate::bigint AND x.breaker > 0
+    WHERE x.gate = ANY (g_gates) AND x.gate + 0 = l.gate::bigint AND x.breaker > 0
     RETURNING x.kind, x.name, s.seq, s.leased_until
   ), told AS (
     INSERT INTO {schema}.gate_event (at, until_at, kind, name, what, why)

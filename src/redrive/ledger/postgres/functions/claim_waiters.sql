@@ -32,7 +32,7 @@ BEGIN
                    unnest(string_to_array(f.limits, ',')::bigint[]) u (gate)
               WHERE f.state = 1 AND c.gate_rooms[array_position(c.gates, u.gate)] <= 0) x
         WHERE x.gate = ANY (missing) ORDER BY x.gate, x.exhausted_count) best
-  WHERE g.gate = best.gate;
+  WHERE g.gate = ANY (missing) AND g.gate + 0 = best.gate;
 END
 $$;
 
