@@ -131,6 +131,8 @@ class Redrive(
         signature_formats: Named HMAC schemes, such as ``{"legacy": {"header": "X-Signature", "algorithm": "sha1"}}``.
         endpoint_template: Settings, quotas and event catalog of customers' endpoints, such as ``{"max_endpoints": 5}``.
         task_defaults: Options for every handler and task that does not set them, such as ``{"timeout": "5m"}``.
+        inherit_tenant: Give the running job's tenant to the jobs, batches and queue messages that it creates without
+            one. Their idempotency keys, locks and sequences then apply in that tenant. Events never inherit a tenant.
         alerts: Where workers report incidents: a handler's name, a webhook or Slack URL, or a reference to a URL such
             as ``env:ALERTS_URL``.
         proxy: HTTP CONNECT proxy for webhooks and alerts: a URL, which may have credentials, or ``env:NAME``.
@@ -177,6 +179,7 @@ class Redrive(
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
+        inherit_tenant: bool = False,
         alerts: str | None = None,
         proxy: str | None = None,
         proxy_by_name: bool = False,
@@ -195,6 +198,8 @@ class Redrive(
             random=random,
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
+        require_type(inherit_tenant, bool, "inherit_tenant")
+        self.inherit_tenant = inherit_tenant
         self.mechanism = check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
         self._retention = None if retention is None else RetentionRules.parse(retention)

@@ -25,6 +25,7 @@ from weakref import WeakKeyDictionary
 
 from redrive import tracing
 from redrive.domain import identity
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
@@ -68,13 +69,15 @@ _ADDED_BY_ATTEMPT: Final[WeakKeyDictionary[Any, _Additions]] = WeakKeyDictionary
 class BatchDraft:
     """A context manager that collects jobs and then stores them atomically.
 
-    ``batch_id`` is the existing batch to extend, if any. If ``tenant`` is None, the first job determines it.
+    ``batch_id`` is the existing batch to extend, if any. If ``tenant`` is None, the first job determines it,
+    and can inherit it from the running job.
     """
 
     def __init__(
         self, producer: Producer, tenant: str | None, allow_unknown: bool, connection: Any, batch_id: str = ""
     ) -> None:
         self.tenant = None if tenant is None else check_label(tenant_name(tenant), "tenant")
+        self._is_tenant_inherited = False
         self.batch_id = batch_id
         self._producer = producer
         self._ledger = producer.ledger
@@ -154,7 +157,7 @@ class BatchDraft:
                 raise InvalidInput(message, param=param, hint="describe a task's job with task.spec(...)")
         specs = [self._inherit_tenant(spec) for spec in specs]
         with self._producer._enqueue_middleware(specs) as chain:
-            self.tenant = self.tenant or str(specs[0].tenant)
+            self._choose_tenant(specs[0].tenant)
             specs = [self._stabilize_key(self._inherit_tenant(spec)) for spec in specs]
             if (other := next((spec.tenant for spec in specs if spec.tenant != self.tenant), None)) is not None:
                 raise InvalidInput(
@@ -170,7 +173,16 @@ class BatchDraft:
         self._policies.update((policy.version, policy) for policy in policies.values())
         return request
 
+    def _choose_tenant(self, first_tenant: str) -> str:
+        """Return the batch's tenant. If it has none yet, use its first job's, or else the inherited one."""
+        if self.tenant is None:
+            inherited = self._producer._inherited_tenant() if first_tenant is DEFAULT_TENANT else None
+            self.tenant, self._is_tenant_inherited = inherited or str(first_tenant), inherited is not None
+        return self.tenant
+
     def _inherit_tenant(self, spec: JobSpec) -> JobSpec:
+        if self._is_tenant_inherited and spec.tenant is not DEFAULT_TENANT:
+            return spec  # the running job's tenant never replaces an explicit "default"
         inherits = spec.tenant == _DEFAULT_TENANT and self.tenant not in (None, _DEFAULT_TENANT)
         return replace(spec, tenant=str(self.tenant)) if inherits else spec
 
@@ -210,7 +222,7 @@ class BatchDraft:
 
     def create(self, key: Key | Unique) -> Operation[int]:
         """Return the operation that stores a new batch. It returns 1, or 0 if the batch already exists."""
-        tenant = self.tenant = self.tenant or _DEFAULT_TENANT
+        tenant = self._choose_tenant(DEFAULT_TENANT)
         is_keyless = key is UNIQUE
         raw_id = (
             secrets.token_bytes(16) if key is UNIQUE else identity.derive_id("batch", tenant, identity.encode_key(key))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -14,7 +15,7 @@ from redrive.domain import identity, keyless
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
-from redrive.domain.handlers import SWEEP, WEBHOOK
+from redrive.domain.handlers import ALERT_TENANT, SWEEP, SWEPT_TENANT_PREFIX, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
@@ -31,6 +32,8 @@ _JSON: Final = "application/json"
 _NOT_HELD: Final = HoldReason.NONE
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
+DEAD_LETTER_TENANT: Final[ContextVar[str | None]] = ContextVar("redrive_dead_letter_tenant", default=None)
+"""The tenant of the dead letter whose hook is running."""
 
 if TYPE_CHECKING:
 
@@ -78,7 +81,7 @@ class JobSpec:
         key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each enqueue creates
             a new job.
         tenant: Tenant that owns the job, used for fair scheduling, limits and access control. An integer means its
-            decimal text.
+            decimal text. Defaults to ``default``, or with ``inherit_tenant`` to the running job's tenant.
         scope: Label for filtering deliveries within the tenant.
         destination: Service that the job calls, used for rate limits and the circuit breaker.
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
@@ -201,6 +204,17 @@ def _apply_options(spec: JobSpec, known: JobHandler | None, delivery: NewDeliver
         if spec.tenant is DEFAULT_TENANT:
             _check_omitted_tenant()
     return delivery
+
+
+def parent_tenant() -> str | None:
+    """Return the tenant of the running job or dead-letter hook, unless it is ``default`` or one of redrive's own."""
+    if (job := running_job()) is None:
+        tenant = DEAD_LETTER_TENANT.get()
+    elif (tenant := job.tenant) != job._lease.tenant:
+        return None  # a sweep's job for an ambiguous name, which may also be another customer's
+    if tenant is None or tenant in (DEFAULT_TENANT, ALERT_TENANT) or tenant.startswith(SWEPT_TENANT_PREFIX):
+        return None
+    return tenant
 
 
 def _check_omitted_tenant() -> None:

@@ -18,6 +18,7 @@ from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscriptio
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
+from redrive.producer.job_spec import DEAD_LETTER_TENANT
 from redrive.worker import scopes
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
@@ -128,6 +129,7 @@ class HookRunner:
     async def _dispatch(self) -> None:
         while True:
             if dead_letter := await self._read_dead_letter(await self._queue.get()):
+                DEAD_LETTER_TENANT.set(dead_letter.tenant)
                 for hook in self._hooks.dead_letter:
                     with decimal.localcontext():
                         await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)

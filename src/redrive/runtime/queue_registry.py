@@ -86,7 +86,7 @@ class QueueRegistry(HandlerRegistry):
         key: Key | Unique = UNIQUE,
         headers: Mapping[str, Any] | None = None,
         group: str | None = None,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         scope: str | None = None,
         delay: float | timedelta | str | None = None,
         at: datetime | None = None,
@@ -110,7 +110,8 @@ class QueueRegistry(HandlerRegistry):
             headers: AMQP headers, SQS message attributes, further stream fields, or a BullMQ job's name and options.
             group: SQS message group ID. On a FIFO queue, ``group`` and ``sequence`` default to each other, and a
                 message with neither has its own group.
-            tenant: Tenant that owns the message, used for fair scheduling, limits and access control.
+            tenant: Tenant that owns the message, used for fair scheduling, limits and access control. Defaults to
+                ``default``, or with ``inherit_tenant`` to the running job's tenant.
             scope: Label for filtering deliveries within the tenant.
             delay: Time until the message is published: seconds, a timedelta or a string such as ``"15m"``.
             at: Timezone-aware time at which to publish. Cannot be combined with ``delay``.
@@ -136,6 +137,8 @@ class QueueRegistry(HandlerRegistry):
             InvalidInput: An argument is invalid, or the message breaks one of the broker's limits.
             LedgerError: The database cannot be used.
         """
+        if tenant is DEFAULT_TENANT and self._inherited_tenant() is None:
+            tenant = "default"  # this method accepts a sequence without a tenant, even inside a tenant's job
         spec = JobSpec(
             queue, body, key, tenant, scope, "", delay, at, priority, policy, sequence=sequence, on_dead=on_dead
         )
@@ -166,6 +169,7 @@ class QueueRegistry(HandlerRegistry):
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
+        (spec,) = self._with_inherited_tenant([spec])
         if settings.sends_in_order and spec.sequence is None and is_sqs_group(group):
             # Unlike an explicit sequence, a group does not require a tenant inside a tenant's job.
             spec = replace(spec, sequence=group, tenant="default" if spec.tenant is DEFAULT_TENANT else spec.tenant)

@@ -51,6 +51,27 @@ def print_visits():
             for row in cursor.fetchall():
                 print(schema, *row)
 """
+FAMILY_TASKS = """
+from django.db import transaction
+from django.tasks import task
+
+from redrive import current_context
+from redrive.contrib.django import app
+
+@task
+def child(origin):
+    print("child", origin, current_context().tenant)
+
+@task
+async def async_parent():
+    await child.aenqueue("async")
+
+@app.task
+def parent():
+    with transaction.atomic():
+        async_parent.enqueue()
+        transaction.on_commit(lambda: child.enqueue("on_commit"))
+"""
 ENQUEUE_FOR_TENANTS = """
 from django.db import connection, transaction
 from django_tenants.utils import schema_context
@@ -242,6 +263,15 @@ def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Proj
     project.manage("redrive", "worker", "--burst", "--slots", "40")
     visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
     assert visits == [f"{schema} {schema} 24" for schema in ("acme", "globex", "public")]
+
+
+def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django6: str) -> None:
+    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"inherit_tenant": True}}
+    (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
+    on_sqlite.shell("from shop.tasks.family import app, parent; app.init(); parent.using(tenant='acme').enqueue()")
+    output = on_sqlite.manage("redrive", "worker", "--burst", "--slots", "1")
+    assert "child async acme" in output
+    assert "child on_commit acme" in output
 
 
 @pytest.mark.full

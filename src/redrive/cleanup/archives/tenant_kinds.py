@@ -23,6 +23,7 @@ from redrive.cleanup.policies.policy import RetentionPolicy, Via
 from redrive.cleanup.policies.scope import ledger_tenant
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.delivery import NewDelivery
+from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.domain.job_options import NO_OPTIONS
 from redrive.domain.ports import LIVE_US
 from redrive.errors import ConfigError
@@ -36,7 +37,7 @@ _FIRST_RELEASE: Final = "0.9.0.dev1"
 
 def separate_tenant(name: str) -> str:
     """Return the ledger's tenant for the jobs of an ambiguous name."""
-    return ledger_tenant(f"redrive.swept/{name}")
+    return ledger_tenant(SWEPT_TENANT_PREFIX + name)
 
 
 def job_separator(
