@@ -53,7 +53,8 @@ AUDIT_DETAILS = {
     "destination.remove": "Destination ID | Old and new name",
     "destination.tested": "Destination ID | `ok`, `status`, `category`, `duration_us`",
     "endpoint.described endpoint.secret_revealed": "Destination ID |",
-    "endpoint.example endpoint.recover endpoint.resend endpoint.resume": "Destination ID | The delivery, or the counts",
+    "endpoint.example endpoint.recover endpoint.resend endpoint.resume": "Destination ID | The delivery, or the counts "
+    "and period",
     "endpoint.template": "`endpoints` | The template, without its event catalog",
     "event.payload_erased": "Event ID |",
     "event_type.release": "Event type | Whether the type is private",
@@ -71,7 +72,7 @@ AUDIT_DETAILS = {
     "recovery.rules": "`recovery.rules` | The approval threshold",
     "recovery.started": "Digest of the preview | The selection and counts",
     "redrive.approve redrive.done redrive.end redrive.halt redrive.plan redrive.rate redrive.reject redrive.resume "
-    "redrive.start": "Replay ID | The digest, with the state, rate or result",
+    "redrive.start": "Replay ID | The digest, with the state, rate or result. A plan also has its `selection`",
     "retention.purged": "`ledger` | Deleted counts, rules, duration, and open dead letters kept (`held`)",
     "retention.holds_retired": "`cleanup` | The forgotten policies, and the legal hold sources that were retired",
     "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",

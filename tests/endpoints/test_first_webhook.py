@@ -4,6 +4,7 @@ import pytest
 from standardwebhooks import Webhook
 
 from redrive import NotFound
+from redrive.ledger.queries.criteria import AuditFilter
 
 
 @pytest.mark.slow
@@ -43,6 +44,8 @@ def test_customer_recovers_the_events_that_failed_during_a_bad_deployment(saas):
     result = saas.acme.recover(endpoint, since="1h")
     saas.work(after=1)
     assert (result.replayed, result.retried) == (1, 1)
+    (recovery,) = saas.app.audit.list(AuditFilter(action="endpoint.recover")).items
+    assert recovery.as_dict()["after"]["selection"].keys() == {"since"}
     assert {headers["webhook-id"] for path, headers, _ in saas.hooks.seen if path == "/fixed"} == {failed, retrying}
     assert (saas.acme.get(endpoint).status, notices) == ("active", ["failing", "recovered"])
 

@@ -53,6 +53,7 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             app.handler("bill", policy=Policy(max_attempts=1))(lambda ctx, payload: 1 / 0)
             app.enqueue("bill", 1, key=1, destination="bank")
             app.run(until_idle=True)
+            app.enqueue("mail", 2, key=2)
             # Dated ahead so that the count cannot expire before the scrape.
             app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
         ok("pause", "--destination", "acme", "--reason", "they asked")

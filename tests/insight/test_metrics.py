@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from tests.support.exposition import Page, read
+from tests.support.fair_support import QueueHarness
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -24,6 +25,7 @@ from tests.support.reads_support import (
     opened,
     unused_ledger_location,
 )
+from tests.support.redrive_support import create_dead_letters, start_replay, step_replay
 from tests.support.waiting import until
 
 from redrive.domain.breaker import BreakerRules
@@ -35,7 +37,7 @@ from redrive.errors import PayloadTooLarge
 from redrive.insight.metrics import render_metrics
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.stats import gauges
+from redrive.ledger.stats import gauges, throttled
 from redrive.ledger.stats.status import status
 from redrive.ledger.tables import counters, destinations, schedules
 from redrive.ledger.tables.retention import RetentionRules
@@ -45,9 +47,11 @@ from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 from redrive.worker.counts import AttemptCounters
+from redrive.worker.tally import WorkerStatistics
 
 RULES = BreakerRules()
 DECISIONS = "redrive_enqueue_decisions_total"
+TENANT_AGE = "redrive_tenant_oldest_due_age_seconds"
 DESTINATION_LABELS = ("handler", "tenant", "destination")
 
 
@@ -371,3 +375,76 @@ def test_scrape_runs_a_constant_number_of_statements(harness: LedgerHarness, mon
     statements.clear()
     scrape(harness)
     assert statements == baseline
+
+
+# --- fairness and recovery
+
+
+def test_queue_waits_of_all_workers_are_counted_once_and_never_expire(harness: LedgerHarness) -> None:
+    queue = QueueHarness(harness)
+    assert scrape(harness)("redrive_queue_wait_seconds_count") == 0
+    for worker, wait_s in ((harness.worker, 2), (harness.register("w2"), 20)):
+        statistics = WorkerStatistics()
+        for _ in range(2):
+            queue.add(2)
+            harness.pass_time(wait_s * SECOND)
+            statistics.record_claim(claimed := queue.claim(worker=worker))
+            asyncio.run(harness.ledger.report(worker, statistics.drain_report(), RULES))
+            queue.end(claimed.leases)
+    harness.ledger.transact_sync(lambda tx, now: counters.delete_idle(tx, now + 30 * DAY))
+    page = scrape(harness)
+    assert [page("redrive_queue_wait_seconds_bucket", le=bound) for bound in ("1", "5", "15", "60")] == [0, 4, 4, 8]
+    assert (page("redrive_queue_wait_seconds_count"), page("redrive_queue_wait_seconds_sum")) == (8, 88)
+
+
+def test_replay_outcomes_are_counted_once_and_outlive_the_replay(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, "a", "b", "c", "d")
+    replay, releases = start_replay(harness), Releases(harness.ledger)
+    for outcome in (OK, OK, REFUSED):
+        harness.attempt(outcome)
+    step_replay(harness, replay)
+    (waiting,) = [item for item in Plans(harness.ledger).items(replay.id)[0] if item.state == "under_way"]
+    Pausing(harness.ledger).hold(waiting.delivery, reason="check")
+    releases.end(replay.id, reason="enough")
+    step_replay(harness, replay)
+    expected = {("delivered",): 2, ("failed",): 1, ("skipped",): 1}
+    assert scrape(harness).all("redrive_replay_outcomes_total", "outcome") == expected
+    harness.pass_time(30 * DAY)
+    assert purge(harness.ledger, RetentionRules(delivered=DAY, dead=DAY)).delivered == 2
+    assert scrape(harness).all("redrive_replay_outcomes_total", "outcome") == expected
+
+
+def test_only_the_ten_longest_waiting_tenants_are_listed_despite_a_large_backlog(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(throttled, "MAX_DUE", 20)
+    monkeypatch.setattr(throttled, "MAX_FLOWS", 20)
+    queue = QueueHarness(harness)
+    queue.add(50, tenant="whale")
+    for number in range(12):
+        harness.pass_time(SECOND)
+        queue.add(tenant=f"t{number}")
+    queue.add(tenant="t0", priority=0)
+    queue.add(tenant="whale", handler="export")
+    assert scrape(harness).all(TENANT_AGE, "tenant") == {("whale",): 12} | {(f"t{n}",): 11 - n for n in range(9)}
+
+
+def test_longest_waits_include_limited_and_scheduled_work_but_not_paused_or_blocked(harness: LedgerHarness) -> None:
+    queue, pausing = QueueHarness(harness), Pausing(harness.ledger)
+    for number in range(10):
+        queue.pause(GateKind.TENANT, f"paused{number}")
+    pausing.pause(Gate(GateKind.HANDLER, "export"), reason="bug")
+    queue.block(GateKind.DESTINATION, "busy", harness.now + HOUR)
+    queue.gate(GateKind.DESTINATION, "down", breaker=1, breaker_until=harness.now + HOUR)
+    queue.limit(GateKind.TENANT, "limited", rate="1/h")
+    queue.add_each({"tenant": f"paused{number}"} for number in range(10))
+    queue.add_each([{"tenant": "a", "handler": "export"}, {"tenant": "busy"}, {"tenant": "down"}])
+    harness.pass_time(SECOND)
+    queue.add(3, tenant="limited")
+    assert len(list(queue.drain())) == 1  # PostgreSQL parks the rest
+    queue.add(tenant="down", destination="healthy", delay_us=2 * SECOND)
+    queue.add(tenant="later", delay_us=HOUR)
+    harness.pass_time(5 * SECOND)
+    assert scrape(harness).all(TENANT_AGE, "tenant") == {("limited",): 5, ("down",): 3}
+    pausing.pause(Gate(GateKind.ALL), reason="maintenance")
+    assert scrape(harness).all(TENANT_AGE, "tenant") == {}

@@ -20,7 +20,7 @@ from redrive.insight.metrics import render_metrics
 from redrive.insight.overview import Overview
 from redrive.insight.why import Insight
 from redrive.ledger.records import Count
-from redrive.ledger.stats import fleet, throttled
+from redrive.ledger.stats import fleet, gauges, throttled
 from redrive.ledger.tables import destinations
 from redrive.operations.pausing import Pausing
 
@@ -60,6 +60,17 @@ def test_limit_adds_under_half_a_page_per_waiting_tenant(database: str) -> None:
 
         queue.limit(GateKind.DESTINATION, "crm", rate="100/s")  # any tenant's jobs may name it
         assert page_reads(queue)[0] <= 6 * tenant_count
+
+
+def test_longest_waits_read_a_few_pages_per_tenant_whatever_its_backlog(database: str) -> None:
+    tenant_count = 300
+    with opened(f"{database}?notify=off") as harness:
+        QueueHarness(harness).add_each([{"tenant": f"t{number}"} for number in range(tenant_count)] * 8)
+
+        def read() -> None:
+            assert len(harness.ledger.read_sync(lambda tx: gauges._longest_waits(tx, harness.now, ()))) == 10
+
+        assert measure("blocks_fetched", read) <= 4 * tenant_count
 
 
 def test_rows_read_do_not_grow_with_one_tenants_backlog(database: str, monkeypatch: pytest.MonkeyPatch) -> None:

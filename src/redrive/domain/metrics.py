@@ -29,6 +29,10 @@ class WorkerCounter(enum.StrEnum):
     """Histogram of attempt durations."""
     COMPLETION = "completion"
     """Histogram of the time from becoming due to being delivered."""
+    QUEUE_WAIT = "queue_wait"
+    """Histogram of the time from becoming due to being claimed."""
+    REPLAY_OUTCOMES = "replay_outcomes"
+    """Finished deliveries of replays, by outcome."""
     RECEIVER_DUPLICATES = "receiver_duplicates"
     LEASES_EXPIRED = "leases_expired"
     REPAIRS = "repairs"
@@ -44,6 +48,8 @@ SUM: Final = "sum"
 INFINITE: Final = "+Inf"
 ATTEMPT_BUCKETS_S: Final = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 COMPLETION_BUCKETS_S: Final = (1, 5, 15, 60, 300, 900, 3600, 14400, 86400, 604800)
+QUEUE_WAIT_BUCKETS_S: Final = (0.01, 0.05, 0.25, 1, 5, 15, 60, 300, 900, 3600, 14400, 86400)
+REPLAY_OUTCOMES: Final = ("delivered", "failed", "skipped")
 
 
 def microseconds(bounds_s: Sequence[float]) -> tuple[int, ...]:

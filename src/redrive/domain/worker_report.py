@@ -147,3 +147,5 @@ class WorkerReport(NamedTuple):
     handlers: Sequence[HandlerTally] = ()
     jobs: Mapping[str, Sequence[JobAttempts]] = {}
     """The attempts of tenants' jobs, by destination. Jobs without one are under the empty name."""
+    queue_waits_us: Sequence[int] = ()
+    """The queue wait time of each claimed delivery."""

@@ -223,7 +223,9 @@ def recover(
         reschedule(tx, now, due_times, actor=actor, reason=_RECOVERED, code=ReasonCode.RECOVERED)
         allow_attempt_now(tx, now, endpoint)
         counts = {"retried": len(due_times.keys() - replayed), "replayed": len(replayed)}
-        append_audit(tx, now, actor, "endpoint.recover", endpoint.id, None, None, json.dumps(counts))
+        period = {"since": since} if until is None else {"since": since, "until": until}
+        details = json.dumps({**counts, "selection": period})
+        append_audit(tx, now, actor, "endpoint.recover", endpoint.id, None, None, details)
         return counts["retried"], counts["replayed"]
 
     selected, first_at = ledger.read_sync(select)

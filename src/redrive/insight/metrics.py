@@ -20,6 +20,8 @@ from redrive import __version__
 from redrive.domain.metrics import (
     ATTEMPT_BUCKETS_S,
     COMPLETION_BUCKETS_S,
+    QUEUE_WAIT_BUCKETS_S,
+    REPLAY_OUTCOMES,
     SUM,
     SweepBacklog,
     WorkerCounter,
@@ -180,6 +182,11 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     oldest_due_s = (due.oldest_due_us or 0) / 1e6
     page.gauge(
         "redrive_oldest_due_age_seconds", "Wait time of the oldest due delivery that is not blocked", oldest_due_s
+    )
+    page.gauge(
+        "redrive_tenant_oldest_due_age_seconds",
+        "Wait time of the oldest due delivery of the tenants that have waited longest, including waits for limits",
+        [({"tenant": tenant}, wait_us / 1e6) for tenant, wait_us in snapshot.longest_waits],
     )
     page.gauge(
         "redrive_oldest_dead_letter_age_seconds", "Age of the oldest open dead letter", snapshot.oldest_dead_us / 1e6
@@ -426,6 +433,18 @@ def _add_counters(page: _ExpositionBuilder, snapshot: Gauges, totals: Iterable[C
         "redrive_wakeup_repairs_total",
         "Lost wake-ups that workers have repaired",
         [({"kind": kind.value}, repairs.get(kind, 0)) for kind in WakeupKind],
+    )
+    replayed = {row.detail: row.total for row in totals_by_kind[WorkerCounter.REPLAY_OUTCOMES]}
+    page.counter(
+        "redrive_replay_outcomes_total",
+        "Finished deliveries of replays by outcome",
+        [({"outcome": outcome}, replayed.get(outcome, 0)) for outcome in REPLAY_OUTCOMES],
+    )
+    page.histogram(
+        "redrive_queue_wait_seconds",
+        "Time from when an attempt was due until a worker claimed it",
+        QUEUE_WAIT_BUCKETS_S,
+        [(_NO_LABELS, {row.detail: row.total for row in totals_by_kind[WorkerCounter.QUEUE_WAIT]})],
     )
     page.histogram(
         "redrive_attempt_duration_seconds",

@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 from redrive.ledger.records import Record, format_span
 from redrive.ledger.tables.audit import AuditEntry
+from redrive.ledger.times import format_iso
 
 REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
@@ -190,6 +191,8 @@ def _format_value(name: str, value: Any) -> str:
         return "yes" if value else "no"
     if value is None or value == []:
         return "none"
+    if isinstance(value, int) and name.endswith(("since", "until")):
+        return format_iso(value)
     if isinstance(value, int):
         return format_span(value) if name in _DURATION_FIELDS else f"{value:,}"
     if name == "digest":

@@ -198,13 +198,14 @@ class Plans:
         redrive_id = to_text("rdr", secrets.token_bytes(16))
         target = None if preview.to is None else copy_plans.resolve_target(self._queues(), preview.to)
         kind = kind_of_preview(selection, preview)
+        stored_selection = kind.stored_selection(selection)
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
                 preview.selected, len(preview.tenants), role_of(actor)
             )
-            selection_json = json.dumps(kind.stored_selection(selection))
+            selection_json = json.dumps(stored_selection)
             plan_columns = (
                 redrive_id,
                 now,
@@ -241,6 +242,7 @@ class Plans:
                 canary=pacing.canary,
                 to=preview.to,
                 retryable=preview.retryable or None,
+                selection=stored_selection,
             )
             append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
             view = redrives.get_replay(tx, redrive_id)
@@ -487,7 +489,7 @@ def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
 
 
 def audit_facts(**facts: object) -> str:
-    """Serialize replay details as JSON for the audit log. None is omitted, and non-integers become strings."""
+    """Serialize replay details as JSON for the audit log. None is omitted, and only int and dict keep their type."""
     return json.dumps(
-        {name: value if isinstance(value, int) else str(value) for name, value in facts.items() if value is not None}
+        {name: fact if isinstance(fact, int | dict) else str(fact) for name, fact in facts.items() if fact is not None}
     )

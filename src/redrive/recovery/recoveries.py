@@ -284,6 +284,8 @@ class Recoveries:
     def _record(self, selection: Selection, digest: str, result: RecoveryReport, reason: str, actor: str) -> None:
         """Write the audit entry that summarizes a recovery. Its steps have written their own entries."""
         filters = describe(selection.deliveries or replace(to_waiting_filter(selection.filter), dispositions=None))
+        if selection.filter.since is not None:  # it selects only dead letters, so the waiting filter lacks it
+            filters["since"] = selection.filter.since
         details = {
             "selection": filters,
             "retried": result.retried,

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain import gates
 from redrive.domain.gates import Rate
+from redrive.domain.metrics import REPLAY_OUTCOMES
 from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
@@ -18,7 +19,7 @@ from redrive.ledger.lifecycle import reservations
 from redrive.ledger.lifecycle.dead_letters import requeue as requeue
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import replays
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import counters, redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
@@ -77,6 +78,8 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
     _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
     if view.state in _STOPPED_STATES and progress.in_flight and any(replays.count_unstarted(tx, view)):
         withdraw_unstarted(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
+    outcomes = {name: getattr(progress, name) - getattr(view.progress, name) for name in REPLAY_OUTCOMES}
+    counters.add_replay_outcomes(tx, now, outcomes)
     return StepResult(0.0 if settled_count == _BATCH_SIZE else pause_s, progress, has_more)
 
 

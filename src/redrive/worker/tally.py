@@ -38,6 +38,7 @@ class WorkerStatistics:
     def _clear(self) -> None:
         self._tenants: dict[str, list[int]] = {}
         """For each tenant: [deliveries claimed, total queue wait, longest queue wait], in microseconds."""
+        self._queue_waits_us: list[int] = []
         self._claims = self._empty_claims = self._lock_wait_us = 0
 
     def record_claim(self, claimed: ClaimResult) -> None:
@@ -46,6 +47,7 @@ class WorkerStatistics:
         self._empty_claims += not claimed.leases
         self._lock_wait_us += claimed.lock_wait_us
         self._probes |= claimed.probes
+        self._queue_waits_us += claimed.dwells
         tenants = self._tenants
         for lease, queue_wait_us in zip(claimed.leases, claimed.dwells, strict=True):
             name = lease.tenant if lease.tenant in tenants or len(tenants) < MAX_TENANTS else ""
@@ -109,6 +111,7 @@ class WorkerStatistics:
             succeeded,
             handlers=handlers,
             jobs=jobs,
+            queue_waits_us=self._queue_waits_us,
         )
         self._clear()
         return report

@@ -247,7 +247,7 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "why_live": (["django.default", "d1", None, NOW, 100], {ENDS, "delivery_pkey", "job_options_pkey"}),
     "why_live_tenant": ([0, None, NOW, 100, "[7]"], {FAIR, "delivery_state_aside", ENDS, "delivery_pkey"}),
     "due_scan": (
-        [NOW, 100, "{7}", 100, False],
+        [NOW, 100, "{7}", 100, False, 5],
         {"delivery_state_claimable", PARKED, ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"},
     ),
     "due_flows": ([False, "{7}", 100], {FAIR, PARKED, "delivery_pkey", "destination_pkey"}),
@@ -256,6 +256,10 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "count_newest": ([100], {"delivery_state_pkey"}),
     "metrics_held": ([100], {HELD}),
     "metrics_live": ([100], {ENDS, "pg_class_oid_index"}),
+    "metrics_longest_waits": (
+        [NOW, "{7}", 100, 10],
+        {FAIR, PARKED, ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey", "gate_pkey"},
+    ),
     "count_ready": ([100], {READY}),
     "hold_destination": (["d1", 1000, 1, 0, 0], {"delivery_by_destination", "delivery_state_pkey"}),
     "hold_destinations": ([], {HELD, "delivery_pkey"}),
@@ -322,6 +326,7 @@ def test_queries_on_unfinished_deliveries_use_indexes_whatever_the_planner_stati
             "count_newest",
             "due_scan",
             "due_in_flows",
+            "metrics_longest_waits",
             "why_live",
             "why_live_tenant",
             "why_marked",

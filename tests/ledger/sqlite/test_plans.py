@@ -157,7 +157,8 @@ def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) 
         for step in plan(ledger_file, name):
             # Sorted only after a LIMIT, to be grouped or to have marked ones first; a materialised part is as long as
             # its own LIMIT.
-            assert "TEMP B-TREE" not in step or "GROUP BY" in step or name == "why_marked", f"{name}: {step}"
+            may_sort = name in ("why_marked", "metrics_longest_waits")  # these sort a capped number of rows
+            assert "TEMP B-TREE" not in step or "GROUP BY" in step or may_sort, f"{name}: {step}"
             scan = re.match(r"SCAN (delivery|delivery_state|attempt|identity|dead_letter)\b(.*)", step)
             assert scan is None or re.search("INDEX (delivery_state_|dead_letter_open)", scan[2]), f"{name}: {step}"
 

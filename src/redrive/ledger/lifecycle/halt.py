@@ -14,7 +14,7 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import counters, redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Params, Tx, int_array
 
@@ -103,6 +103,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
         sql("redrive_withdrawn"),
         (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.MAX_NUMBER) - 1),
     )
+    counters.add_replay_outcomes(tx, now, {"skipped": len(held_ids)}, shard=1)  # an enclosing step uses shard 0
     return contended_seqs
 
 

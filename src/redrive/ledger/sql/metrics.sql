@@ -113,3 +113,87 @@ WHERE state = 'releasing' OR released > delivered + failed
 -- name: metrics_weights
 -- Tenants with a non-default weight. $1 GateKind.TENANT
 SELECT name, weight FROM {schema}.gate WHERE kind = $1::smallint AND weight <> 1
+
+-- name: metrics_longest_waits (postgres)
+-- The tenants with the oldest due deliveries, and their due times. A loose index scan reads one delivery for each ready or
+-- parked flow and priority, so a large backlog hides nobody. Names and gates are read in due order, until enough tenants
+-- are found. $1 now $2 routes $3 rows to read from each index $4 tenants
+WITH RECURSIVE head (is_parked, route, lane, share, flow, priority, available_at, seq, n) AS (
+  SELECT is_parked, (-9223372036854775808)::bigint, 0::smallint, 0::bigint, 0::bigint, 0::smallint, NULL::bigint, 0::bigint, 0
+  FROM (VALUES (false), (true)) AS part (is_parked)
+  UNION ALL
+  SELECT h.is_parked, f.*, h.n + 1 FROM head h CROSS JOIN LATERAL (
+    (SELECT route, lane, share, flow, priority, available_at, seq FROM {schema}.delivery_state
+     WHERE NOT h.is_parked AND disposition = 0 AND hold = 0 AND stage = 0
+       AND (route, lane, share, flow, priority) > (h.route, h.lane, h.share, h.flow, h.priority)
+     ORDER BY route, lane, share, flow, priority, available_at LIMIT 1)
+    UNION ALL
+    (SELECT route, lane, share, flow, priority, available_at, seq FROM {schema}.delivery_state
+     WHERE h.is_parked AND disposition = 0 AND parked
+       AND (route, lane, share, flow, priority) > (h.route, h.lane, h.share, h.flow, h.priority)
+     ORDER BY route, lane, share, flow, priority, available_at LIMIT 1)) f
+  WHERE h.n < $3::bigint
+), due AS MATERIALIZED (
+  SELECT share, available_at, seq FROM (
+    SELECT route, share, available_at, seq FROM head WHERE available_at <= $1::bigint
+    UNION ALL
+    SELECT route, share, min(available_at), min(seq) FROM (
+      (SELECT route, share, flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND hold = 0 AND stage + 0 = 1 AND parked IS NOT TRUE AND available_at <= $1::bigint
+       ORDER BY available_at, seq LIMIT $3::bigint)
+      UNION ALL
+      (SELECT route, share, flow, available_at, seq FROM {schema}.delivery_state
+       WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= $1::bigint
+       ORDER BY route, available_at, seq LIMIT $3::bigint)
+    ) AS aside GROUP BY route, share, flow
+  ) AS candidate WHERE route = ANY ((SELECT $2::text::bigint[])::bigint[]) ORDER BY available_at, seq
+), longest (available_at, seq, shares) AS (
+  SELECT (-9223372036854775808)::bigint, 0::bigint, ARRAY[]::bigint[]
+  UNION ALL
+  SELECT c.available_at, c.seq, l.shares || c.share FROM longest l CROSS JOIN LATERAL (
+    SELECT * FROM (SELECT * FROM due WHERE (available_at, seq) > (l.available_at, l.seq) AND share <> ALL (l.shares)
+                   ORDER BY available_at, seq OFFSET 0) AS later
+    WHERE NOT EXISTS (
+      SELECT FROM {schema}.delivery d CROSS JOIN LATERAL (VALUES
+        (2, d.destination), (3, d.tenant),
+        (4, (SELECT x.credential FROM {schema}.destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook'))
+      ) AS scope (kind, name)
+      WHERE d.seq = later.seq AND (
+        SELECT g.paused_until > $1::bigint OR g.blocked_until > $1::bigint OR g.breaker <> 0 FROM {schema}.gate g
+        WHERE g.kind = scope.kind::smallint AND g.name = scope.name) OFFSET 0)
+    LIMIT 1) c
+  WHERE cardinality(l.shares) < $4::bigint
+)
+SELECT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = l.seq), available_at FROM longest l
+WHERE cardinality(shares) > 0 ORDER BY available_at, seq
+
+-- name: metrics_longest_waits (sqlite)
+-- With a strict comparison of row values, SQLite would read every delivery of the previous flow.
+WITH RECURSIVE head (route, lane, share, flow, priority, available_at, seq, n) AS (
+  VALUES (-9223372036854775808, 0, 0, 0, 0, NULL, 0, 0)
+  UNION ALL
+  SELECT s.route, s.lane, s.share, s.flow, s.priority, s.available_at, s.seq, h.n + 1
+  FROM head h CROSS JOIN delivery_state s ON s.seq = (
+    SELECT f.seq FROM delivery_state f INDEXED BY delivery_state_fair
+    WHERE f.disposition = 0 AND f.hold = 0 AND f.stage = 0
+      AND (f.route, f.lane, f.share, f.flow, f.priority) >= (+h.route, +h.lane, +h.share, +h.flow, h.priority + 1)
+    ORDER BY f.route, f.lane, f.share, f.flow, f.priority, f.available_at LIMIT 1)
+  WHERE h.n < ?3
+), due AS (
+  SELECT route, available_at, seq FROM head WHERE available_at <= ?1
+  UNION ALL
+  SELECT route, min(available_at), seq FROM (
+    SELECT * FROM (SELECT route, share, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_asleep
+                   WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= ?1 ORDER BY available_at LIMIT ?3)
+    UNION ALL
+    SELECT * FROM (SELECT route, share, flow, available_at, seq FROM delivery_state INDEXED BY delivery_state_solo
+                   WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= ?1 LIMIT ?3)
+  ) GROUP BY route, share, flow
+)
+SELECT d.tenant, min(due.available_at) FROM due CROSS JOIN delivery d ON d.seq = due.seq
+LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'webhook'
+WHERE +due.route IN (SELECT value FROM json_each(?2)) AND NOT EXISTS (
+  SELECT 1 FROM gate g
+  WHERE ((g.kind = 2 AND g.name = d.destination) OR (g.kind = 3 AND g.name = d.tenant) OR (g.kind = 4 AND g.name = x.credential))
+    AND (g.paused_until > ?1 OR g.blocked_until > ?1 OR g.breaker <> 0))
+GROUP BY +d.tenant ORDER BY 2, min(due.seq) LIMIT ?4

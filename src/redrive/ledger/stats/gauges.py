@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from redrive.domain import fairness
-from redrive.domain.gates import GateKind
+from redrive.domain.gates import Gate, GateKind
 from redrive.domain.metrics import DUPLICATE_PREFIX
+from redrive.domain.pools import handler_names
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.domain.schedule import MAX_WAIT
@@ -14,18 +16,20 @@ from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats import fleet
+from redrive.ledger.stats import fleet, throttled
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import MAX_WORKERS
-from redrive.ledger.tables import schedules, stuck
-from redrive.ledger.tx import Tx
+from redrive.ledger.tables import pools, schedules, stuck
+from redrive.ledger.tx import Tx, int_array
 
 COUNT_CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
 """Maximum exact count of unfinished deliveries and dead letters. Above it, PostgreSQL uses planner estimates."""
 MAX_STOPPED_DESTINATIONS: Final = 100
 """Maximum number of paused destinations, and of disabled destinations, that are reported by name."""
+MAX_WAITING_TENANTS: Final = 10
+"""Number of tenants whose oldest due delivery is reported."""
 _MAX_REPLAYS: Final = 100
 
 
@@ -74,6 +78,8 @@ class Gauges(NamedTuple):
     deaths: int
     """Total number of dead letters created."""
     stuck_handlers: tuple[tuple[str, int], ...] = ()
+    longest_waits: tuple[tuple[str, int], ...] = ()
+    """The tenants with the oldest due deliveries, and those deliveries' waits in microseconds, longest first."""
 
 
 def read(tx: Tx, estimate: int) -> Gauges:
@@ -90,7 +96,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
     worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
     live, created, deaths = tx.rows(sql("metrics_live"), (cap,))[0]
-    return Gauges(
+    snapshot = Gauges(
         now_at=now,
         environment=environment,
         schema_version=schema,
@@ -112,6 +118,27 @@ def read(tx: Tx, estimate: int) -> Gauges:
         stuck_handlers=tuple(stuck.by_handler(tx, now).items()),
         due=fleet.count_due(tx, estimate, recurring=False),  # last, because it changes the planner's settings
     )
+    if not (snapshot.due.due.count or snapshot.due.kept_back.count):
+        return snapshot
+    return snapshot._replace(longest_waits=_longest_waits(tx, now, set(map(pauses.gate_of, active_pauses))))
+
+
+def _longest_waits(tx: Tx, now: int, paused: Collection[Gate]) -> tuple[tuple[str, int], ...]:
+    """Return the tenants that have waited longest for a worker or a limit. Paused and blocked work is left out."""
+    prefer_index_scans(tx, sort=False)
+    route_ids = [
+        route.route_id
+        for route in pools.waiting_routes(tx, now)
+        if route.is_due
+        and not any(Gate(GateKind.HANDLER, name) in paused for name in handler_names(route.handler, route.pool))
+    ]
+    if not route_ids or Gate(GateKind.ALL) in paused:
+        return ()
+    params = (now, int_array(tx, route_ids), throttled.MAX_FLOWS, MAX_WAITING_TENANTS)
+    waits_us: dict[str, int] = {}
+    for tenant, due_at in tx.rows(sql("metrics_longest_waits"), params):
+        waits_us.setdefault(tenant, now - due_at)  # deliveries from before 0.3.0 have a separate share
+    return tuple(waits_us.items())
 
 
 def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[StoppedDestination, ...]:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from redrive.domain.metrics import (
     ATTEMPT_BUCKETS_S,
     COMPLETION_BUCKETS_S,
+    QUEUE_WAIT_BUCKETS_S,
     SUM,
     WorkerCounter,
     bucket_names,
@@ -37,6 +38,8 @@ _MARKER_COUNTER: Final = WorkerCounter.RECEIVER_DUPLICATES
 _ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_BUCKETS_S)
 _COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_BUCKETS_S)
 _COMPLETION_US: Final = microseconds(COMPLETION_BUCKETS_S)
+_QUEUE_WAIT_BUCKETS: Final = bucket_names(QUEUE_WAIT_BUCKETS_S)
+_QUEUE_WAIT_US: Final = microseconds(QUEUE_WAIT_BUCKETS_S)
 _Key = tuple[str, str, str, str]
 """A counter key: (metric, handler, destination, outcome or histogram bucket)."""
 
@@ -60,10 +63,15 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
     ``report.ends`` tallies finished attempts by outcome. ``report.succeeded`` has the time that each successful
     delivery had left before its deadline, from which its time to completion is derived.
     """
-    if not report.ends:
+    if not (report.ends or report.queue_waits_us):
         return
-    labels = _assign_labels(tx, {(outcome.handler, outcome.destination) for outcome in report.ends})
+    pairs = {(outcome.handler, outcome.destination) for outcome in report.ends}
+    labels = _assign_labels(tx, pairs) if pairs else {}
     sums: Counter[_Key] = Counter()
+    waits_us = sorted(report.queue_waits_us)
+    buckets = count_by_bucket(waits_us, _QUEUE_WAIT_US)
+    for name, count in (*zip(_QUEUE_WAIT_BUCKETS, buckets, strict=True), (SUM, sum(waits_us))):
+        sums[WorkerCounter.QUEUE_WAIT, "", "", name] = count
     for outcome in report.ends:
         handler, destination, is_new = labels[outcome.handler, outcome.destination]
         sums[WorkerCounter.ATTEMPTS, handler, destination, f"{outcome.outcome} {outcome.category}"] += outcome.attempts
@@ -88,6 +96,16 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
     # Sorted to avoid deadlocks between reports.
     rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARKER_COUNTER]
     tx.post(sql("work_counter_add"), (json.dumps(rows), worker % SHARDS, now))
+
+
+def add_replay_outcomes(tx: Tx, now: int, counts: Mapping[str, int], *, shard: int = 0) -> None:
+    """Count a replay's newly finished deliveries by outcome.
+
+    All replays share these rows. To avoid deadlocks, call this after taking other locks, and once for each ``shard``.
+    """
+    rows = [(WorkerCounter.REPLAY_OUTCOMES, "", "", name, count) for name, count in sorted(counts.items()) if count]
+    if rows:
+        tx.post(sql("work_counter_add"), (json.dumps(rows), shard, now))
 
 
 def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
