@@ -105,7 +105,7 @@ DECLARE
   first_hops constant int := c.hops;
   rest       int := quota;
   is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
-  tops_up    boolean := false;             -- the first step served all of its 80 flows, and met no limit
+  tops_up    boolean := false;             -- the first step served all of its 80 flows, and reached no limit
   spread     int;                          -- tenants, or flows of one tenant, examined per step
   step       record;                       -- the step's flows: see turns_1
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
@@ -202,7 +202,7 @@ BEGIN
       END IF;
     END IF;
     rest := rest - (room - c.room);
-    tops_up := is_first AND room - c.room >= 80 AND 0 = ALL (states);
+    tops_up := is_first AND room - c.room >= 80 AND 1 >= ALL (states) AND NOT may_bind;
     is_first := false;
     -- A narrow step usually falls short because another worker has locked its rows, which needs no wider view.
     is_narrow := is_narrow AND NOT step.circle AND first_hops - c.hops < 80;
