@@ -13,6 +13,7 @@ from __future__ import annotations
 import enum
 import hashlib
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from warnings import warn
@@ -280,6 +281,15 @@ def blocked_until(now: int, wait_us: int, u: float) -> int:
     Jitter from ``u`` in [0, 1) is added, so that workers resume neither early nor all at once.
     """
     return now + wait_us + int(u * min(wait_us // 10, MAX_JITTER_US))
+
+
+def paused_us(spans: Iterable[tuple[int, int | None]], since: int, until: int) -> int:
+    """Return the microseconds of a period that pauses cover, given each pause's start and its end, if it has one."""
+    total_us, counted_until = 0, since
+    for start, end in sorted((start, until if end is None else min(end, until)) for start, end in spans):
+        total_us += max(0, end - max(start, counted_until))
+        counted_until = max(counted_until, end)
+    return total_us
 
 
 def next_adaptive_rate(before: Rate | None, succeeded: int, refused: int) -> Rate | None:

@@ -22,6 +22,7 @@ from redrive.domain.delivery import (
     NewDelivery,
     ReasonCode,
 )
+from redrive.domain.gates import paused_us
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.ordering import Ordering
@@ -32,7 +33,6 @@ from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
 from redrive.ledger.limits.admission import queue_full_error
-from redrive.ledger.limits.pauses import paused_us
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx

@@ -19,7 +19,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive._compat import lazy_names
-from redrive.domain.gates import FOREVER, Gate, GateKind
+from redrive.domain.gates import FOREVER, Gate, GateKind, paused_us
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.pools import handler_names
 from redrive.errors import Conflict, InvalidInput, NotFound
@@ -315,15 +315,6 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
     return paused_us(spans, since, until)
-
-
-def paused_us(spans: Iterable[tuple[int, int | None]], since: int, until: int) -> int:
-    """Return the microseconds of a period that pauses cover, given each pause's start and its end, if it has one."""
-    total_us, counted_until = 0, since
-    for start, end in sorted((start, until if end is None else min(end, until)) for start, end in spans):
-        total_us += max(0, end - max(start, counted_until))
-        counted_until = max(counted_until, end)
-    return total_us
 
 
 if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check

@@ -6,10 +6,10 @@ SELECT EXISTS (SELECT 1 FROM gate INDEXED BY gate_ceiling WHERE max_waiting IS N
 
 -- name: ceiling (sqlite)
 -- A scope's own queue depth limit, or else its template's. ?1 kind ?2 name ?3 the template's name, or null
-SELECT max_waiting, when_full FROM gate
-WHERE kind = ?1 AND name IN (?2, ?3) AND max_waiting IS NOT NULL
-  AND (name = ?2 OR NOT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2 AND exempt = 1))
-ORDER BY name <> ?2 LIMIT 1
+SELECT max_waiting, when_full FROM gate WHERE kind = ?1 AND name = ?2 AND max_waiting IS NOT NULL
+UNION ALL
+SELECT max_waiting, when_full FROM gate WHERE kind = ?1 AND name = ?3 AND max_waiting IS NOT NULL
+  AND NOT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2 AND (max_waiting IS NOT NULL OR exempt = 1))
 
 -- name: waiting_flow (sqlite)
 -- Count a flow's waiting deliveries. ?1 route ?2 share ?3 flow ?4 cap

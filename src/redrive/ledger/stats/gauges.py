@@ -154,9 +154,9 @@ def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[Stop
 
 def _jain_index(tx: Tx, now: int) -> float | None:
     """Return Jain's fairness index of the tenants' weighted attempt counts since the previous minute began."""
-    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT),)))
     since = now - now % MINUTE - MINUTE
     served = tx.rows(sql("figures_tenants"), (since,))
+    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT),)) if served else ())
     return fairness.jain_index(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
 
 
