@@ -14,6 +14,7 @@ from tests.support.earlier_release import Release
 from redrive import DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.erasure.engine import TenantEraser
+from redrive.ledger.maintenance.gate_cleaner import clean_up
 
 pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.real_migrations, pytest.mark.full]
 PRODUCER = """
@@ -89,6 +90,18 @@ def test_producers_and_workers_need_no_new_grants(urls: dict[str, str], database
         assert owner.operations.verify().problems == ()
     with psycopg.connect(urls["producer"]) as conn, pytest.raises(psycopg.errors.InsufficientPrivilege):
         conn.execute("SELECT * FROM redrive.job_options")
+
+
+def test_worker_role_enforces_an_inherited_limit(urls: dict[str, str], database: str) -> None:
+    ran: list = []
+    with application(database, ran) as owner, application(urls["worker"], ran) as app:
+        owner.limits.set(Gate.for_tenant("*"), rate="1/h", burst=2)
+        owner.limits.set(Gate.for_tenant("*", handler="job"), concurrency=1)
+        owner.enqueue_many([JobSpec("job", tenant, key, tenant) for tenant in ("acme", "globex") for key in range(3)])
+        app.run(burst=True)
+        clean_up(app.ledger)
+        assert sorted(payload for payload, _ in ran) == ["acme", "acme", "globex", "globex"]
+        assert app.ledger.read_sync(lambda tx: tx.rows("SELECT seq FROM {schema}.permit")) == []
 
 
 def test_older_worker_without_default_privileges_keeps_claiming_and_deleting(

@@ -18,6 +18,7 @@ from tests.support.cli_rig import CliResult, command, environment, ok, run
 from tests.support.raw_sql import execute
 
 from redrive import Context, Permanent, Redrive
+from redrive.domain.gates import Gate
 from redrive.errors import LedgerReadOnly
 from redrive.ledger import opening
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -89,6 +90,20 @@ def test_non_superuser_database_role_can_copy_a_sqlite_ledger_and_the_copy_is_us
         assert states == ["dead", "dead", "delivered", "delivered", "waiting"]
         assert new.operations.verify().problems == ()
         assert new.audit.verify(source_app.audit.verify().checkpoint).ok
+
+
+def test_copy_keeps_inherited_limits_their_spent_tokens_and_exemptions(source_app: Redrive, database: str) -> None:
+    def enqueue_and_run(app: Redrive, key: str, *tenants: str) -> list[str]:
+        jobs = [app.enqueue("bill", {}, key=f"{key}{n}", tenant=tenant) for tenant in tenants for n in range(2)]
+        app.run(burst=True)
+        return [view.tenant for job in jobs if (view := app.show(job.delivery_id)).disposition == "delivered"]
+
+    source_app.limits.set(Gate.for_tenant("*", handler="bill"), rate="1/h", burst=3, concurrency=1)
+    source_app.limits.set(Gate.for_tenant("free", handler="bill"), exempt=True)
+    assert len(enqueue_and_run(source_app, "before", "acme", "free")) == 4
+    assert copy(source_app, database).code == 0
+    with application(database) as new:
+        assert enqueue_and_run(new, "after", "acme", "free", "late") == ["acme", "free", "free", "late", "late"]
 
 
 def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: str) -> None:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from tests.state_machine.ceilings import CeilingMachine
 from tests.state_machine.liveness import LivenessMachine, LostWakeupMachine, PrefetchMachine, RoutingMachine
 from tests.state_machine.seeds import cases
 from tests.support.ledger_templates import new_ledger
@@ -55,3 +56,9 @@ def test_everything_finishes_with_prefetching_claims(sandbox: Sandbox, seed: int
 @pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": range(2), "postgres": range(6)}), indirect=["sandbox"])
 def test_deleting_every_wakeup_record_strands_nothing(sandbox: Sandbox, seed: int) -> None:
     LostWakeupMachine(sandbox, seed).run(STEP_COUNT)
+
+
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": range(3), "postgres": range(3)}), indirect=["sandbox"])
+def test_no_ceiling_is_exceeded_while_limits_change_and_workers_are_killed(sandbox: Sandbox, seed: int) -> None:
+    CeilingMachine(sandbox, seed).run(2 * STEP_COUNT)

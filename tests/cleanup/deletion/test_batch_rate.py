@@ -6,7 +6,12 @@ import pytest
 from tests.cleanup.archive_support import add_notes
 from tests.cleanup.model_tables import NOTES
 from tests.support.cli_rig import ok
+from tests.support.fleet_support import execute
 from tests.support.swept_support import Swept
+
+from redrive.cleanup.deletion.cleaner import Cleaner
+from redrive.domain.gates import Gate, GateKind
+from redrive.testing import Clock
 
 
 @pytest.mark.slow
@@ -23,3 +28,48 @@ def test_limit_set_before_the_first_sweep_charges_each_batch(swept: Swept) -> No
         ok(*limit, "--rate", "20/s", "--burst", "1")
         app.run(until_idle=True)
         assert (app.sweeps.show(sweep).is_whole, swept.notes()) == (True, [])
+
+
+@pytest.mark.slow
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.parametrize("handler", [None, "cleanup"])
+def test_each_tenants_batches_are_charged_to_its_inherited_rate(swept: Swept, handler: str | None) -> None:
+    swept.make()
+    add_notes(swept, *range(5))
+    add_notes(swept, *range(10, 15), tenant="globex")
+    swept.ledger = swept.url
+    with swept.app(notes={**NOTES, "batch": 1}) as app:
+        app.limits.set(Gate.for_tenant("*", handler=handler), rate="1/h", burst=3)
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert swept.notes() == [3, 4, 13, 14]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("limits-inherited")
+def test_sweep_of_240_partitions_obeys_a_global_rate_and_one_partition_for_each_tenant(
+    swept: Swept, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    swept.make()
+    for number in range(12):
+        add_notes(swept, *range(20 * number, 20 * number + 20), tenant=f"tenant{number}")
+    swept.ledger = swept.url
+    clock, clean_partition, leases_at_start = Clock(), Cleaner._clean_partition, []
+
+    def record_leases(*arguments):
+        query = "SELECT tenant FROM {s}delivery JOIN {s}delivery_state USING (seq) WHERE disposition = 1"
+        leases_at_start.append(execute(swept.url, query))
+        return clean_partition(*arguments)
+
+    monkeypatch.setattr(Cleaner, "_clean_partition", record_leases)
+    with swept.app(clock, notes={**NOTES, "partition": 1}) as app:
+        app.limits.set(Gate(GateKind.ALL), rate="80/min", burst=80)
+        app.limits.set(Gate.for_tenant("*", handler="cleanup"), concurrency=1)
+        sweep = app.sweeps.run("notes").id
+        for started_count in (80, 160, 240):
+            app.run(burst=True)
+            assert (len(leases_at_start), swept.count("note")) == (started_count, 240 - started_count)
+            clock.advance("1m")
+        assert app.sweeps.show(sweep).is_whole
+    assert all(len(set(tenants)) == len(tenants) for tenants in leases_at_start)
+    assert max(map(len, leases_at_start)) > 1

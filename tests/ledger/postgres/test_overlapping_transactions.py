@@ -9,15 +9,20 @@ from contextlib import closing
 from typing import Any, TypeVar
 
 import pytest
-from tests.support.reads_support import ROUTES, LedgerHarness
+from tests.support.fair_support import QueueHarness
+from tests.support.reads_support import POLICY, ROUTES, LedgerHarness
 from tests.support.waiting import until
 
 from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.ports import ClaimResult
 from redrive.domain.schedule import Schedule
-from redrive.domain.units import MINUTE
+from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.lifecycle.reap import reap
+from redrive.ledger.limits import inheritance
+from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.tx import Tx
+from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler
@@ -26,6 +31,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 First = TypeVar("First")
 Second = TypeVar("Second")
+EACH_TENANT = Gate.for_tenant("*")
 BLOCKED_SESSIONS = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
 
 
@@ -108,3 +114,102 @@ def test_claim_waits_for_a_concurrent_pause_and_obeys_it(harness: LedgerHarness)
     harness.enqueue("job")
     _, leases = overlap(harness, lambda: pause_tenant(harness), harness.reserve)
     assert leases == []
+
+
+def count_leases(harness: LedgerHarness) -> int:
+    """Count the committed leases. None are visible to a call that has not waited for the overlapping claim."""
+    return len(harness.ask("SELECT seq FROM @delivery_state WHERE disposition = 1"))
+
+
+def assert_retries_soon(harness: LedgerHarness, claim: ClaimResult) -> None:
+    assert claim.leases == []
+    assert claim.look_at is not None
+    assert claim.look_at <= harness.now + SECOND // 5
+
+
+@pytest.fixture
+def queue(harness: LedgerHarness) -> QueueHarness:
+    """Five jobs of one tenant."""
+    queue = QueueHarness(harness)
+    queue.add(5, destination="")
+    return queue
+
+
+@pytest.fixture
+def idle_gate(harness: LedgerHarness) -> None:
+    """A concurrency of two for each tenant, and an inherited gate without permits."""
+    Limits(harness.ledger).set(EACH_TENANT, concurrency=2)
+    harness.ledger.transact_sync(lambda tx, now: inheritance.create_missing(tx, [Gate.for_tenant("acme")]))
+
+
+@pytest.mark.promise("limits-inherited")
+def test_claim_does_not_wait_for_a_concurrent_claim_that_met_a_new_tenant_first(
+    harness: LedgerHarness, queue: QueueHarness
+) -> None:
+    Limits(harness.ledger).set(EACH_TENANT, concurrency=2)
+    leases, (claim, visible_count) = overlap(harness, harness.reserve, lambda: (queue.claim(), count_leases(harness)))
+    assert (len(leases), visible_count) == (1, 0)
+    assert_retries_soon(harness, claim)
+    assert len(queue.claim().leases) == 1
+
+
+@pytest.mark.promise("limits-inherited")
+def test_concurrent_claims_for_two_tenants_share_their_destinations_ceiling(harness: LedgerHarness) -> None:
+    queue = QueueHarness(harness)
+    harness._subscribe("acme", ["dst_a"], "order.paid", POLICY, None)
+    Limits(harness.ledger).set(Gate(GateKind.DESTINATION, "*"), concurrency=2)
+    harness.publish("first", ["dst_a"])
+
+    def claim_for_another_tenant() -> tuple[ClaimResult, int]:
+        queue.add(3, handler="webhook", tenant="globex", destination="dst_a")
+        return queue.claim(routes=ROUTES), count_leases(harness)
+
+    leases, (claim, visible_count) = overlap(harness, harness.reserve, claim_for_another_tenant)
+    assert (len(leases), visible_count) == (1, 0)
+    assert_retries_soon(harness, claim)
+    assert [lease.tenant for lease in queue.claim(routes=ROUTES).leases] == ["globex"]
+
+
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.usefixtures("idle_gate")
+def test_claim_retries_soon_if_its_gate_is_deleted_concurrently(harness: LedgerHarness, queue: QueueHarness) -> None:
+    _, claim = overlap(harness, lambda: clean_up(harness.ledger), queue.claim)
+    assert_retries_soon(harness, claim)
+    assert [len(queue.claim().leases) for _ in range(2)] == [2, 0]
+
+
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.usefixtures("idle_gate")
+def test_cleanup_skips_a_gate_that_a_claim_has_locked(harness: LedgerHarness, queue: QueueHarness) -> None:
+    leases, _ = overlap(harness, harness.reserve, lambda: clean_up(harness.ledger))
+    assert (len(leases), len(queue.claim().leases)) == (1, 1)
+
+
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.usefixtures("idle_gate")
+def test_cleanup_keeps_a_gate_that_got_a_permit_after_it_was_chosen(
+    harness: LedgerHarness, queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def claim_first(*arguments: Any) -> Any:
+        patch.undo()
+        harness.reserve()
+        return harness.ledger.transact_sync(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(harness.ledger, "transact_sync", claim_first)
+        clean_up(harness.ledger)
+    assert (count_leases(harness), len(queue.claim().leases)) == (1, 1)
+
+
+@pytest.mark.promise("limits-inherited")
+def test_new_template_counts_the_leases_of_a_concurrent_claim(harness: LedgerHarness, queue: QueueHarness) -> None:
+    overlap(harness, lambda: harness.reserve(2), lambda: Limits(harness.ledger).set(EACH_TENANT, concurrency=3))
+    assert len(queue.claim().leases) == 1
+
+
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.usefixtures("idle_gate")
+def test_claim_waits_for_a_concurrent_change_of_the_template(harness: LedgerHarness, queue: QueueHarness) -> None:
+    queue.add(5, tenant="newcomer", destination="")
+    _, claim = overlap(harness, lambda: Limits(harness.ledger).set(EACH_TENANT, concurrency=1), queue.claim)
+    assert sorted(lease.tenant for lease in claim.leases) == ["acme", "newcomer"]
