@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.ledger.limits.inheritance import inherited_gate
-from redrive.ledger.limits.stored_gates import load_rows
+from redrive.ledger.limits.stored_gates import INHERITED, load_rows, pace_params
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
@@ -36,6 +36,8 @@ def delete_scope(tx: Tx, now: int, gate: Gate) -> None:
     elif rows := load_rows(tx, [gate, inherited_gate(gate), *_handler_gates(tx, gate)]):
         tx.rows(sql("gates_lock"))
         for row in rows.values():
+            if row.origin == INHERITED:  # unlike a change, deleting such a gate wakes no parked flow
+                tx.post(sql("inherited_set"), pace_params(row.gate, Limit()))
             tx.post(sql("purge_scope_permits"), (row.kind, row.name))
             tx.post(sql("purge_scope_gate"), (row.kind, row.name))
     tx.post(sql("scope_pauses_end"), (*key, now))
