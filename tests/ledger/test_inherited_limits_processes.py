@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,7 @@ from tests.support.waiting import until
 
 from redrive import JobSpec, Policy, Redrive
 from redrive.domain.gates import Gate
+from redrive.ledger.lifecycle.reap import reap_lease
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("limits-inherited")]
 CEILINGS = {"acme": 2, "globex": 2, "gold": 3, "late": 2}
@@ -23,7 +26,7 @@ APP = """
 import asyncio, os
 from redrive import Redrive, WorkerSettings
 
-settings = WorkerSettings(slots=4, lease_s=600, reap_s=0.1, poll_s=0.2, solo_children=0)
+settings = WorkerSettings(slots=4, lease_s=600, poll_s=0.2, solo_children=0)
 app = Redrive(os.environ["REDRIVE_LEDGER"], worker=settings)
 
 
@@ -84,9 +87,10 @@ def test_each_tenants_ceiling_holds_when_one_of_three_workers_is_killed(database
             with path.open("a") as file:
                 print("killed", victim.pid, "-", file=file)
             (tmp_path / "proceed").touch()
-            # A short lease would also expire in the other workers on a busy machine.
-            expire = "UPDATE {s}delivery_state SET leased_until = started_at + 1 WHERE disposition = 1 AND leased_by = "
-            execute(database, expire + f"(SELECT worker FROM {{s}}worker WHERE pid = {victim.pid})")
+            # End its leases by hand, because short ones would also expire in the other workers on a busy machine.
+            leases = "SELECT seq FROM {s}delivery_state JOIN {s}worker ON worker = leased_by WHERE disposition = 1"
+            for (seq,) in execute(database, f"{leases} AND pid = {victim.pid}"):
+                app.ledger.transact_sync(partial(reap_lease, seq=seq, expired_by=sys.maxsize))
             until(lambda: not execute(database, "SELECT 1 FROM {s}delivery_state WHERE disposition <> 2"))
         finally:
             for worker in workers:

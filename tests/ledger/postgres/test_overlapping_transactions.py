@@ -6,20 +6,23 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
+from types import SimpleNamespace
 from typing import Any, TypeVar
+from unittest import mock
 
 import pytest
 from tests.support.fair_support import QueueHarness
 from tests.support.reads_support import POLICY, ROUTES, LedgerHarness
 from tests.support.waiting import until
 
+from redrive.cleanup.deletion.batch_rate import BatchPacer
 from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import ClaimResult
 from redrive.domain.schedule import Schedule
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.lifecycle.reap import reap
-from redrive.ledger.limits import inheritance
+from redrive.ledger.limits import gates, inheritance
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.tx import Tx
 from redrive.operations.limits import Limits
@@ -213,3 +216,35 @@ def test_claim_waits_for_a_concurrent_change_of_the_template(harness: LedgerHarn
     queue.add(5, tenant="newcomer", destination="")
     _, claim = overlap(harness, lambda: Limits(harness.ledger).set(EACH_TENANT, concurrency=1), queue.claim)
     assert sorted(lease.tenant for lease in claim.leases) == ["acme", "newcomer"]
+
+
+def charge_batch(harness: LedgerHarness) -> None:
+    context: Any = SimpleNamespace(handler="cleanup", destination="notes", _lease=SimpleNamespace(tenant="acme"))
+    BatchPacer(harness.ledger, context).wait(can_yield=True)
+
+
+@pytest.mark.promise("limits-inherited")
+def test_sweeps_batch_is_charged_although_its_gate_is_deleted_concurrently(harness: LedgerHarness) -> None:
+    acme = Gate.for_tenant("acme")
+    Limits(harness.ledger).set(EACH_TENANT, rate="1/h", burst=2)
+    harness.ledger.transact_sync(lambda tx, now: inheritance.create_missing(tx, [acme]))
+    overlap(harness, lambda: clean_up(harness.ledger), lambda: charge_batch(harness))
+    assert harness.ledger.read_sync(lambda tx: gates.find(tx, harness.now, acme)).tokens == 1
+
+
+@pytest.mark.promise("limits-inherited")
+def test_sweeps_batch_does_not_deadlock_with_a_change_of_its_tenants_limit(harness: LedgerHarness) -> None:
+    acme, limits = Gate.for_tenant("acme"), Limits(harness.ledger)
+    limits.set(EACH_TENANT, rate="1/h", burst=2)
+    harness.ledger.transact_sync(lambda tx, now: inheritance.create_missing(tx, [acme]))
+    limits.set(acme, concurrency=1)
+    refresh, batches = inheritance.refresh, []
+
+    def start_batch_first(tx: Tx, changed: Gate) -> None:
+        batches.append(threads.submit(charge_batch, harness))
+        until(lambda: tx.rows(BLOCKED_SESSIONS))
+        refresh(tx, changed)
+
+    with ThreadPoolExecutor(1) as threads, mock.patch.object(inheritance, "refresh", start_batch_first):
+        limits.set(acme, concurrency=2)
+    batches[0].result()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Final
 
@@ -12,7 +13,7 @@ from redrive.domain.signals import Snooze
 from redrive.domain.units import SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import inheritance
-from redrive.ledger.limits.gates import find_many, load_row, lock_rows
+from redrive.ledger.limits.gates import find_many, lock_rows
 from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -50,14 +51,14 @@ class BatchPacer:
         if not limited:
             return
 
-        def reserve(tx: Tx, now: int) -> tuple[bool, int]:
-            if len(load_rows(tx, inherited)) < len(inherited):  # a full bucket is deleted, even during an attempt
-                tx.rows(sql("gates_lock"))
-                inheritance.create_missing(tx, inheriting)
-            lock_rows(tx, [*scopes, *inherited])
+        def reserve(tx: Tx, now: int) -> tuple[bool, int] | None:
+            _lock_gates(tx, scopes, inheriting)
+            rows = load_rows(tx, limited)
+            if not rows.keys() >= set(inherited):  # deleted just before the lock
+                return None
             wait_us, updates = 0, []
-            for row in (load_row(tx, gate) for gate in limited):
-                if row is not None and row.interval_ns and row.burst:
+            for row in rows.values():
+                if row.interval_ns and row.burst:
                     wait_us = max(wait_us, refilled_at(row.tat_ns, row.interval_ns, row.burst, 1) - now)
                     updates.append((row.number, spend_tokens(row.tat_ns, row.interval_ns, now, 1)))
             if can_yield and self._waited_us + wait_us > TURN_US:
@@ -65,8 +66,21 @@ class BatchPacer:
             tx.many(sql("batch_rate_spend"), updates)
             return True, wait_us
 
-        is_reserved, wait_us = ledger.transact_sync(reserve, "maintenance")
+        while (reservation := ledger.transact_sync(reserve, "maintenance")) is None:
+            pass
+        is_reserved, wait_us = reservation
         if not is_reserved:
             raise Snooze(timedelta(microseconds=MIN_WAIT_US))  # the next claim waits for the token
         self._waited_us += wait_us
         time.sleep(min(wait_us, TURN_US) / SECOND)
+
+
+def _lock_gates(tx: Tx, scopes: Sequence[Gate], inheriting: Sequence[Gate]) -> None:
+    """Lock the scopes' own gates, and the inherited gates of ``inheriting``, which are inserted if necessary."""
+    inherited = list(map(inheritance.inherited_gate, inheriting))
+    if len(load_rows(tx, inherited)) < len(inherited):  # a full bucket is deleted, even during an attempt
+        tx.rows(sql("gates_lock"))
+        inheritance.create_missing(tx, inheriting)
+    elif inherited:  # a change of limits locks the inherited gates in another order
+        tx.rows(sql("gates_lock_shared"))
+    lock_rows(tx, [*scopes, *inherited])

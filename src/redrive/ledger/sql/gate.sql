@@ -8,6 +8,13 @@ SELECT pg_advisory_xact_lock({schema}.gates_key())
 -- No-op: the transaction already holds SQLite's write lock.
 SELECT 1
 
+-- name: gates_lock_shared (postgres)
+-- Keep limits from changing, as a claim does.
+SELECT pg_advisory_xact_lock_shared({schema}.gates_key())
+
+-- name: gates_lock_shared (sqlite)
+SELECT 1
+
 -- name: gate_rows_lock (postgres)
 -- Lock gate rows in primary key order, as claims do. $1 [{kind, name}]
 SELECT g.gate FROM {schema}.gate g
