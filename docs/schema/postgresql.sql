@@ -673,6 +673,7 @@ CREATE TABLE gate (
   blocked_why text,
   probe_deadline bigint,
   waiters text,
+  exempt smallint,
   CONSTRAINT gate_breaker_check CHECK (breaker >= 0 AND breaker <= 2),
   CONSTRAINT gate_gate_key UNIQUE (gate),
   CONSTRAINT gate_kind_check CHECK (kind >= 0 AND kind <= 4),

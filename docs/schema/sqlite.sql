@@ -728,11 +728,13 @@ CREATE TABLE gate (
   breaker_until INTEGER NOT NULL DEFAULT 0, -- open: until the next probe; half-open: until the probe's lease ends
   breaker_opens INTEGER NOT NULL DEFAULT 0, -- in a row
   probe_seq     INTEGER,
-  probe_fence   INTEGER, probe_deadline INTEGER, waiters TEXT,
+  probe_fence   INTEGER, probe_deadline INTEGER, waiters TEXT, exempt INTEGER,
   UNIQUE (kind, name)
 ) STRICT;
 
 CREATE INDEX gate_ceiling ON gate (kind, name) WHERE max_waiting IS NOT NULL;
+
+CREATE INDEX gate_template ON gate (kind, name) WHERE name = '*' OR substr(name, -2) = char(31, 42);
 
 CREATE TABLE gate_event (
   gate_event INTEGER NOT NULL PRIMARY KEY,

@@ -113,8 +113,8 @@ class Redrive(
             cannot reach the private address and port of an internal destination.
         retention: When workers delete finished deliveries, such as ``{"delivered": "90d"}``. By default nothing is
             deleted, unless ``redrive init`` stored periods in the ledger.
-        limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"acme": {"rate":
-            "5/s"}}}``. None leaves the stored limits unchanged.
+        limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"*": {"rate":
+            "5/s"}}}`` for each tenant. None leaves the stored limits unchanged.
         schedules: Recurring jobs, in addition to those registered with :meth:`schedule`. An entry replaces a registered
             schedule of the same name.
         recovery: Replay limits and approval rules, such as ``{"approve_over": 500}``.

@@ -92,6 +92,7 @@ VIEWS: Final = {
     "destination-paused": View("/destinations/{hooks-00}", FACT),
     "destination-settings": View("/destinations/{accounting}/settings", FACT),
     "destination-remove": View("/destinations/{accounting}/remove", FACT),
+    "limits": View("/limits?tenant=acme", NO_DATA),
     "pauses": View("/pauses", ".rows > li"),
     "replays": View("/redrives"),
     "replay-new": View("/redrives/new?tenant=acme&since=3h"),

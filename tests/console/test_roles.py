@@ -47,6 +47,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/handlers/{id:path}/pause", {}, Role.OPERATOR),
     ("/handlers/{id:path}/resume", {}, Role.OPERATOR),
     ("/resends", {}, Role.OPERATOR),
+    ("/limits", {"tenant": "*", "concurrency": "5"}, Role.OPERATOR),
     ("/pauses", {"kind": "all"}, Role.OPERATOR),
     ("/redrives", {"rate": "1", "canary": "0", "halt": "5", "attempts": "1"}, Role.OPERATOR),
     ("/redrives/halt", {}, Role.OPERATOR),

@@ -88,7 +88,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     ]
     assert mentions(ok("limit", "clear", "--handler", "mail", "--reason", "two now").out, "cleared", "handler mail")
     cleared = ok("limit", "clear", "--all", "-o", "json").json
-    assert cleared == {"kind": "all", "name": "", "cleared": True}
+    assert cleared == {"kind": "all", "name": "", "handler": None, "cleared": True}
     assert list(list_limits()) == ["tenant gold", "tenant trial", "credential shared"]
     assert [row for row in audit(ledger) if row[2] == "handler mail"] == [
         ("ada@host", "limit.set", "handler mail", "one mail server"),

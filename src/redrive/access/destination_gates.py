@@ -27,6 +27,8 @@ def candidate_gates(tx: Tx, actor: str, gate: Gate, tenant: str | None = None) -
     # Tenants share job destinations.
     if tenant is not None or gate.name.startswith("dst_") or not is_unrestricted_actor(actor):
         return [Gate(gate.kind, lookup.resolve_destination(tx, actor, gate.name, tenant).destination_id)]
+    if gate.is_template:
+        return [gate]
     webhook = _own_webhook(tx, actor, gate.name)
     if webhook is None and not gate_names.is_known_name(tx, gate):
         webhook = lookup.find_destination(tx, actor, gate.name)
@@ -43,7 +45,7 @@ def effective_gate(tx: Tx, actor: str, gate: Gate, *, is_stored: bool = False) -
     """
     scope = Gate(*lookup.resolve_gate(tx, actor, gate))
     is_exact = scope.kind is not GateKind.DESTINATION or isinstance(gate, LiteralGate) or is_stored
-    if is_exact or destinations.find(tx, scope.name) is not None:
+    if is_exact or scope.is_template or destinations.find(tx, scope.name) is not None:
         return scope
     own_webhook = _own_webhook(tx, actor, scope.name)
     if gate_names.is_job_destination(tx, scope.name):

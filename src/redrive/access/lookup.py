@@ -300,7 +300,7 @@ def resolve_gate(tx: Tx, actor: str, scope: Gate) -> Gate:
             scope if is_job_destination else Gate(scope.kind, resolve_destination(tx, actor, scope.name).destination_id)
         )
     if scope.kind is GateKind.TENANT:
-        resolve_tenants(actor, scope.name)
+        resolve_tenants(actor, scope.subject)
     elif not is_unrestricted_actor(actor):
         raise Forbidden(f"{actor} cannot control {scope}, which all tenants share", param="gate")
     return scope

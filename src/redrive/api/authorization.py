@@ -206,6 +206,11 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
     "properties": {
         "kind": {"type": "string", "enum": list(_GATE_KINDS)},
         "name": {"type": "string", "maxLength": 200},
+        "handler": {
+            "type": "string",
+            "maxLength": 200,
+            "description": "Narrows a tenant's limit to this handler's deliveries. Only for limits.",
+        },
         "as_is": {
             "type": "boolean",
             "description": "Accept an unused name. Selects a job destination, not a webhook.",
@@ -225,6 +230,11 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
             hint='for example: {"kind": "tenant", "name": "acme"}',
         )
     kind, name = _GATE_KINDS[value["kind"]], value.get("name", "")
+    if (handler := value.get("handler")) is not None:
+        if kind is not GateKind.TENANT:
+            hint = 'to limit a handler for all tenants together, use {"kind": "handler", "name": ...}'
+            raise InvalidInput(f'{param}.handler requires the kind "tenant"', param=f"{param}.handler", hint=hint)
+        return Gate.for_tenant(check_label(name, f"{param}.name"), handler=check_label(handler, f"{param}.handler"))
     if kind is GateKind.ALL:
         if name != "":
             raise InvalidInput('omit name when kind is "all"', param=f"{param}.name")

@@ -49,6 +49,23 @@ GATE_OPTIONS: Final[Mapping[str, Any]] = {
         "--literal-name",
     ),
 }
+LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
+    **GATE_OPTIONS,
+    "destination": _scope_option(
+        str | None,
+        "--destination",
+        "Apply to this destination, by name or ID, or with '*' to each webhook destination",
+        metavar="NAME",
+        autocompletion=complete_destination,
+    ),
+    "tenant": _scope_option(
+        str | None,
+        "--tenant",
+        "Apply to this tenant, or with '*' to each tenant; with --handler, only to that handler's deliveries; "
+        "with --destination, the tenant that owns it",
+        metavar="NAME",
+    ),
+}
 HINT: Final = "pass one of --all, --handler, --destination, --tenant or --credential"
 
 
@@ -67,8 +84,10 @@ def apply_to_gate(session: CliSession, options: Mapping[str, Any], act: Callable
     return scopes.apply_to_gate(verb_context(session), options, act)
 
 
-def gate_text(kind: str, name: str, names: Mapping[str, str]) -> str:
+def gate_text(kind: str, name: str, names: Mapping[str, str], handler: str | None = None) -> str:
     """Format a limit scope for display: ``destination acme``."""
+    if handler is not None:
+        return str(Gate.for_tenant(name, handler=handler))
     label = names.get(name, name) if kind == "destination" else name
     return "everything" if kind == "all" else f"{kind} {label}"
 

@@ -35,7 +35,7 @@ class RemoteInsight(RemoteService):
             (item["kind"], item["name"]): item["text"]
             for item in self._http.acting_as(actor).get("/limits/closed")["items"]
         }
-        return [texts.get((view.kind, view.name), "") for view in found]
+        return ["" if view.handler else texts.get((view.kind, view.name), "") for view in found]
 
     def failing_destinations(self, *, actor: str = "") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""

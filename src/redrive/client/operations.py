@@ -306,5 +306,7 @@ class RemotePausing(RemoteService):
 
 def gate_params(gate: Gate) -> dict[str, Any]:
     """Convert a scope to request format."""
-    params = {"kind": gate.kind.label, **({"name": gate.name} if gate.name else {})}
+    params = {"kind": gate.kind.label, **({"name": gate.subject} if gate.name else {})}
+    if gate.handler is not None:
+        params["handler"] = gate.handler
     return {**params, "as_is": True} if isinstance(gate, LiteralGate) else params

@@ -219,11 +219,13 @@ class Limit:
     max_waiting: int | None = None
     when_full: WhenFull = WhenFull.REFUSE
     exempt: bool = field(default=False, repr=False)  # the representation is part of the digest
-    """Whether the scope inherits nothing."""
+    """Whether a named tenant or webhook destination inherits nothing from the scope named ``*``."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.rate, Rate | None):
             raise InvalidInput("rate must be a Rate", param="rate", hint='for example Rate.parse("10/s")')
+        if not isinstance(self.exempt, bool):
+            raise InvalidInput("exempt must be true or false", param="exempt")
         if self.burst is not None and self.rate is None:
             raise InvalidInput("burst requires a rate", param="burst", hint="set a rate, or remove burst")
         for name, maximum in (("burst", MAX_TOKENS), ("concurrency", MAX_CONCURRENCY), ("max_waiting", 10**9)):

@@ -13,7 +13,7 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import EACH, Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, MINUTE
 from redrive.domain.values import check_label
@@ -35,7 +35,7 @@ from redrive.insight.situation import FailingDestination
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import describe_rejected_credential, destinations_sharing
-from redrive.ledger.limits.gate_names import ScopeFormatter, suggest_name
+from redrive.ledger.limits.gate_names import ScopeFormatter, refuse_limit_only_scope, suggest_name
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Count, Record
@@ -298,6 +298,8 @@ def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | N
     if name is None:
         return Gate(GateKind.ALL) if actor_tenant is None else _require_tenant(tx, actor_tenant)
     row = lookup.find_destination(tx, actor, name, tenant)
+    if name == EACH and row is None:
+        refuse_limit_only_scope(tx, Gate(GateKind.TENANT if destination is None else GateKind.DESTINATION, name))
     is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (name,))[0])
     is_destination = is_destination and destinations.find(tx, name) is None  # not a webhook destination out of scope
     if destination is not None or tenant is not None:
@@ -328,6 +330,7 @@ def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | N
 
 
 def _require_tenant(tx: Tx, tenant: str) -> Gate:
+    refuse_limit_only_scope(tx, Gate(GateKind.TENANT, tenant))
     if not tx.rows(sql("why_known"), (tenant,))[0][1]:
         raise NotFound(f"there is no tenant {tenant!r} in the ledger", param="tenant")
     return Gate(GateKind.TENANT, tenant)

@@ -44,9 +44,12 @@ class Limits:
 
     @operation(Role.VIEWER, "view limits")
     def list(self, *, actor: str = "library") -> list[GateView]:
-        """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
+        """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed.
+
+        The list has the scopes named ``*``, but not the tenants and destinations that only inherit from them.
+        """
         views = self._ledger.read_sync(lambda tx: gates.list_gates(tx, self._ledger.estimate()))
-        return [view for view in views if view.in_force]
+        return sorted((view for view in views if view.in_force), key=lambda view: (view.gate.kind, view.handler or ""))
 
     @operation(Role.OPERATOR, "set limits")
     def set(
@@ -63,15 +66,16 @@ class Limits:
         Changing the rate or burst refills the token bucket. A rate given without a burst uses its default burst.
 
         Args:
-            gate: Scope to limit, such as a destination or tenant.
+            gate: Scope to limit, such as a destination or tenant. ``Gate.for_tenant("*")`` limits each tenant.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             seen: Expected current limit, to detect a concurrent change.
             **changes: Fields of :class:`~redrive.domain.gates.Limit` to change. ``rate`` may be a string such as
-                ``10/s``. None removes a field; removing the last one is the same as :meth:`clear`.
+                ``10/s``. None removes a field, which the scope then inherits from ``*`` unless ``exempt`` is true.
+                Removing the last field is the same as :meth:`clear`.
 
         Raises:
-            Conflict: The current limit differs from ``seen``.
+            Conflict: The current limit differs from ``seen``, or a running worker is too old to enforce the limit.
             InvalidInput: No field was given, or the limit is not valid for this scope.
             NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
@@ -79,9 +83,10 @@ class Limits:
         if reason is not None:
             check_reason(reason)
         if not changes:
-            raise InvalidInput(
-                "nothing to set", param="limit", hint="specify a rate, concurrency, weight or max_waiting"
-            )
+            hint = "specify a rate, concurrency, weight, max_waiting or exempt"
+            raise InvalidInput("nothing to set", param="limit", hint=hint)
+        if changes.get("exempt", False) is None:
+            changes["exempt"] = False
         if isinstance(changes.get("rate"), str):
             changes["rate"] = Rate.parse(changes["rate"])
 
@@ -154,6 +159,8 @@ class Limits:
             row = gates.load_row(tx, gate)
             is_blocked = row is not None and (row.blocked_until > now or row.breaker != Breaker.CLOSED)
             scope = effective_gate(tx, actor, gate, is_stored=is_blocked)
+            if not is_blocked:
+                gate_names.refuse_limit_only_scope(tx, scope)
             breaker_closed = scope.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, scope.name)
             gates.unblock(tx, now, scope, actor=actor, reason=reason, closed=breaker_closed)
 

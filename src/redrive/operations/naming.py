@@ -30,7 +30,7 @@ class ResolvedScopes:
     gates: tuple[Gate, ...]
     """The best match, optionally followed by a scope stored under the literal name."""
     seen: tuple[bool, ...]
-    """For each scope, whether the ledger has any record of it."""
+    """For each scope, whether the ledger has any record of it. The name ``*`` needs none."""
     near: str | None
     """A similar known name to suggest if no scope is known."""
     other: bool
@@ -77,8 +77,10 @@ class Naming:
             else:
                 gates = candidate_gates(tx, actor, gate, tenant)
             is_job_destination = is_destination and destinations_table.find(tx, gates[0].name) is None
-            is_ambiguous = is_job_destination and bool(named_webhooks(tx, actor, gate.name))
-            in_use = tuple(gate_names.is_known_name(tx, scope) for scope in gates)
+            is_ambiguous = is_job_destination and not gate.is_template and bool(named_webhooks(tx, actor, gate.name))
+            in_use = tuple(
+                scope.is_template or gate_names.is_known_name(tx, Gate(scope.kind, scope.subject)) for scope in gates
+            )
             suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else gate_names.suggest_name(tx, gate)
             return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
 

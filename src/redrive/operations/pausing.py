@@ -24,6 +24,7 @@ from redrive.ledger.lifecycle.close import StateRow, lock_state
 from redrive.ledger.lifecycle.holds import hold_waiting, set_hold
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
+from redrive.ledger.limits.gate_names import refuse_limit_only_scope
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.ambiguity import find_recovery_options
@@ -73,6 +74,7 @@ class Pausing:
 
         Raises:
             Conflict: The scope is already paused and ``replace`` is false.
+            InvalidInput: ``gate`` can only have limits: it is named ``*``, or combines a handler with a tenant.
             NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
         check_reason(reason)
@@ -80,6 +82,7 @@ class Pausing:
 
         def write(tx: Tx, now: int) -> PauseView:
             scope = effective_gate(tx, actor, gate)
+            refuse_limit_only_scope(tx, scope)
             return pauses.create_pause(
                 tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
             )
@@ -146,6 +149,8 @@ class Pausing:
                 scope = lookup.resolve_gate(tx, actor, gate)
             except (Forbidden, NotFound):
                 return None
+            if scope.handler is not None:
+                refuse_limit_only_scope(tx, scope)
             now = self._ledger.estimate()
             scope = effective_gate(tx, actor, scope, is_stored=pauses.is_paused(tx, now, scope))
             if paused:

@@ -59,9 +59,12 @@ def pause_scope(
     """Pause the scope that the options select."""
     gate, _ = select_gate(context, options)
     for_us = None if duration is None else duration_us(duration, context.option("duration").strip("-="))
-    return context.backend.operations.pausing.pause(
+    pause = context.backend.operations.pausing.pause(
         gate, reason=reason, actor=context.actor, for_us=for_us, stop_age=stop_age, replace=replace
     )
+    if gate.is_template:
+        context.warn(f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}")
+    return pause
 
 
 def count_in_doubt(context: VerbContext, gate: Gate) -> Count | None:

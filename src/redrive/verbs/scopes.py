@@ -30,15 +30,16 @@ def select_gate(context: VerbContext, options: Mapping[str, Any], *, ahead: bool
     """
     gate, resolution = _resolve(context, options)
     resolved_gate, is_known, as_is = resolution.gates[0], resolution.seen[0], context.option("as_is")
+    if gate.handler is not None:
+        parts = (Gate(GateKind.HANDLER, gate.handler), Gate.for_tenant(gate.subject)) if ahead else ()
+        resolutions = {part: context.backend.operations.naming.resolve(part, actor=context.actor) for part in parts}
+        unknown = {part: resolved.near for part, resolved in resolutions.items() if not resolved.seen[0]}
+        for part in () if options["as_is"] else unknown:
+            _report_unknown(context, part, unknown[part], ahead=ahead)
+        return gate, not unknown
     _warn_if_shared(context, resolved_gate)
     if not is_known and not options["as_is"]:
-        suggestion = "" if resolution.near is None else f"did you mean {resolution.near}? "
-        message = f"unknown {gate.kind.label} {gate.name!r}"
-        if not ahead or gate.kind is GateKind.DESTINATION:
-            restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
-            hint = f"{suggestion}{as_is} accepts a name that has no deliveries yet{restriction}"
-            raise NotFound(message, param=gate.kind.label, hint=hint)
-        context.warn(f"{message}: the limit will apply from its first delivery. {suggestion}".rstrip())
+        _report_unknown(context, gate, resolution.near, ahead=ahead)
     if resolution.other and resolved_gate == gate:
         context.warn(
             f"this affects only the job destination {gate.name}; "
@@ -85,6 +86,17 @@ def _resolve(context: VerbContext, options: Mapping[str, Any]) -> tuple[Gate, Re
     return gate, naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"], actor=context.actor)
 
 
+def _report_unknown(context: VerbContext, gate: Gate, similar_name: str | None, *, ahead: bool) -> None:
+    """Raise :class:`NotFound` for an unknown name, or only warn if a limit may be set ``ahead`` of its first use."""
+    suggestion = "" if similar_name is None else f"did you mean {similar_name}? "
+    message = f"unknown {gate.kind.label} {gate.name!r}"
+    if not ahead or gate.kind is GateKind.DESTINATION:
+        restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
+        hint = f"{suggestion}{context.option('as_is')} accepts a name that has no deliveries yet{restriction}"
+        raise NotFound(message, param=gate.kind.label, hint=hint)
+    context.warn(f"{message}: the limit will apply from its first delivery. {suggestion}".rstrip())
+
+
 def _warn_if_shared(context: VerbContext, gate: Gate) -> None:
     """Warn if a tenant is selected but the limit scope (``gate``) is shared by all tenants."""
     tenant = context.selected_tenant
@@ -105,6 +117,9 @@ def _entered_gate(context: VerbContext, options: Mapping[str, Any]) -> Gate:
                 hint=f"remove either {tenant} or {context.option('as_is')}",
             )
         kinds.remove("tenant")
+    elif kinds == ["handler", "tenant"]:
+        handler = _entered_gate(context, {**options, "tenant": None})
+        return Gate.for_tenant(check_label(options["tenant"], "tenant"), handler=handler.name)
     if len(kinds) != 1:
         message = "more than one limit scope was selected" if kinds else "no limit scope was selected"
         raise InvalidInput(message, param="gate", hint=scope_hint(context))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import json
 from collections.abc import Callable
 from dataclasses import dataclass, fields
 from typing import Annotated, Final, TypeVar
@@ -166,7 +167,13 @@ def _with_etag(view: GateView) -> LimitResponse:
 def list_limits(caller: Caller, given: PageParams) -> PageResponse[LimitResponse]:
     """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
     limits = map(_with_etag, caller.app.limits.list(actor=caller.actor))
-    return paginate(limits, given, lambda view: f"{_KIND_ORDER[view.kind]} {view.name}")
+    return paginate(limits, given, _page_key)
+
+
+def _page_key(view: GateView) -> str:
+    if view.handler is None:
+        return f"{_KIND_ORDER[view.kind]} {view.name}"
+    return f"{_KIND_ORDER[view.kind]}{json.dumps([view.handler, view.name], ensure_ascii=False)}"
 
 
 def _current_limit(caller: Caller, gate: Gate) -> Limit | None:
@@ -204,7 +211,7 @@ Full = Annotated[
     FieldFormat(_WHEN_FULL.schema, _WHEN_FULL.read),
     field_doc("Action for an enqueue that exceeds `max_waiting`."),
 ]
-_LIMIT_FIELDS: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
+_LIMIT_FIELDS: Final = ("rate", "burst", "concurrency", "weight", "max_waiting", "exempt")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -220,12 +227,16 @@ class NewLimit:
     when_full: Full | None = None
     without: Annotated[tuple[str, ...], field_doc("Names of limits to remove, such as `rate` or `concurrency`.")] = ()
     reason: WhyNot = None
+    exempt: Annotated[bool | None, field_doc("Whether a named tenant or destination inherits nothing from `*`.")] = None
 
 
 def set_limit(caller: Caller, given: NewLimit) -> LimitResponse:
     """Update a scope's limits on all workers immediately.
 
     Omitted limits are kept. Throttled deliveries do not use up attempts. Send If-Match to detect concurrent changes.
+
+    The name `*` limits each tenant, or each webhook destination, separately. A named one inherits the limits that it
+    does not set.
     """
     changes = {name: value for name in (*_LIMIT_FIELDS, "when_full") if (value := getattr(given, name)) is not None}
     for name in given.without:
@@ -258,6 +269,7 @@ class ClearLimitResponse:
 
     kind: str
     name: str
+    handler: str | None = None
 
 
 def clear_limits(caller: Caller, given: ClearLimitRequest) -> ClearLimitResponse:
@@ -268,7 +280,7 @@ def clear_limits(caller: Caller, given: ClearLimitRequest) -> ClearLimitResponse
         if current_limit is not None and not current_limit.empty:  # with no limit, NotFound moves on to the next scope
             check_match(caller, _etag(current_limit), "the limit")
         caller.app.limits.clear(gate, reason=given.reason, actor=caller.actor, seen=current_limit)
-        return ClearLimitResponse(gate.kind.label, gate.name)
+        return ClearLimitResponse(gate.kind.label, gate.subject, gate.handler)
 
     return _apply_to_gate(caller, given.gate, clear)
 

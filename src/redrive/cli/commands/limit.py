@@ -7,12 +7,21 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, command
-from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_from_options, gate_json, gate_text, gates_json
+from redrive.cli.gates import (
+    GATE_OPTIONS,
+    LIMIT_SCOPE_OPTIONS,
+    apply_to_gate,
+    gate_from_options,
+    gate_json,
+    gate_text,
+    gates_json,
+)
+from redrive.cli.limit_checks import check_tenant_use
 from redrive.cli.output import Cell, format_utc
 from redrive.cli.session import CliSession
 from redrive.config.limits import LIMIT_OPTIONS
 from redrive.config.settings import flag_name
-from redrive.domain.gates import Rate
+from redrive.domain.gates import EACH, Gate, Rate
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -35,11 +44,19 @@ def set_(
     max_waiting: Annotated[str | None, _limit_option("max_waiting")] = None,
     when_full: Annotated[str | None, _limit_option("when_full", "ACTION")] = None,
     reason: WhyNot = None,
+    exempt: Annotated[
+        bool | None,
+        typer.Option("--exempt/--no-exempt", help="Whether a named tenant or destination inherits nothing from '*'"),
+    ] = None,
 ) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
     The limits apply across all workers as soon as the command returns. Omitted options keep their values. Pass none to
     remove one limit, as in --rate none.
+
+    --tenant '*' limits each tenant separately, --handler NAME --tenant '*' each tenant's use of a handler, and
+    --destination '*' each webhook destination. A named tenant or destination inherits the limits that it does not set,
+    unless it is exempt.
 
     Throttled deliveries use no attempts. In any period, at most burst + rate x period attempts start. The concurrency
     limit is exact.
@@ -60,16 +77,24 @@ def set_(
     changes: dict[str, Any] = {name: _parse_limit(name, text) for name, text in raw_limits.items() if text is not None}
     if when_full is not None:
         changes["when_full"] = LIMIT_OPTIONS["when_full"](when_full, "when_full")
+    if exempt is not None:
+        changes["exempt"] = exempt
     view = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
+    for name in view.inherited:
+        if name in changes:
+            session.out.warn(f"{name} is now inherited from {view.gate.template}; to inherit nothing, pass --exempt")
+    if gate == Gate.for_tenant(EACH) and not view.limit.empty:
+        for finding in check_tenant_use(session):
+            session.out.warn(f"{finding.value}; {finding.advice}")
     if not session.out.is_table:
         session.out.document({**gate_json(session, view), "known": is_known})
         return 0
-    session.out.line(f"{gate_text(view.kind, view.name, _scope_labels(session))}: {_limits_text(view)}")
+    session.out.line(f"{gate_text(view.kind, view.name, _scope_labels(session), view.handler)}: {_limits_text(view)}")
     return 0
 
 
 def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -> int | None:
-    """Remove a scope's limits, reverting to those in the configuration.
+    """Remove a scope's limits, reverting to those in the configuration or inherited from '*'.
 
     To remove a single limit, set it to none, as in limit set --rate none.
     """
@@ -78,9 +103,10 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
         session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor)
     )
     if session.out.is_table:
-        session.out.line(f"cleared the limits of {gate_text(gate.kind.label, gate.name, _scope_labels(session))}")
+        scope_text = gate_text(gate.kind.label, gate.subject, _scope_labels(session), gate.handler)
+        session.out.line(f"cleared the limits of {scope_text}")
     else:
-        session.out.document({"kind": gate.kind.label, "name": gate.name, "cleared": True})
+        session.out.document({"kind": gate.kind.label, "name": gate.subject, "handler": gate.handler, "cleared": True})
     return 0
 
 
@@ -113,7 +139,7 @@ def list_(session: CliSession) -> int | None:
     names = _scope_labels(session)
     rows: list[list[Cell]] = [
         [
-            gate_text(view.kind, view.name, names),
+            gate_text(view.kind, view.name, names, view.handler),
             _limits_text(view),
             _usage_text(view),
             _blocks_text(view),
@@ -141,19 +167,23 @@ def _scope_labels(session: CliSession) -> dict[str, str]:
 
 
 def _limits_text(view: GateView) -> str:
-    parts = []
+    parts = {}
     if view.rate is not None:
-        parts.append(f"{view.rate}, burst {view.burst}")
+        parts["rate"] = f"{view.rate}, burst {view.burst}"
     if view.concurrency is not None:
-        parts.append(f"{view.concurrency} at once")
+        parts["concurrency"] = f"{view.concurrency} at once"
     if view.weight != 1:
-        parts.append(f"weight {view.weight}")
+        parts["weight"] = f"weight {view.weight}"
     if view.max_waiting is not None:
-        parts.append(f"{view.max_waiting:,} waiting, then {view.when_full}")
-    return "; ".join(parts) or "-"
+        parts["max_waiting"] = f"{view.max_waiting:,} waiting, then {view.when_full}"
+    if view.exempt:
+        parts["exempt"] = "exempt"
+    return "; ".join(text + " (inherited)" * (name in view.inherited) for name, text in parts.items()) or "-"
 
 
 def _usage_text(view: GateView) -> str:
+    if view.gate.is_template:
+        return f"per {view.kind}"
     parts = []
     if view.burst is not None and view.tokens is not None:
         parts.append(f"{view.burst - view.tokens} of {view.burst} tokens")
@@ -175,7 +205,7 @@ def _blocks_text(view: GateView) -> str:
     return ", ".join(parts) or "-"
 
 
-command(group, "set", settings=("actor",), options=GATE_OPTIONS, changes=True)(set_)
-command(group, "clear", settings=("actor",), options=GATE_OPTIONS, changes=True)(clear)
+command(group, "set", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(set_)
+command(group, "clear", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(clear)
 command(group, "unblock", settings=("actor",), options=GATE_OPTIONS, changes=True)(unblock)
 command(group, "list", ledger_wide=True)(list_)

@@ -302,6 +302,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
     from redrive.cli.alert_checks import check_alerts, send_test_alert
+    from redrive.cli.limit_checks import check_templates
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage, read_retention
@@ -351,6 +352,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_periods(retention, read_periods(app.ledger))
+            findings += check_templates(session)
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
     findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:

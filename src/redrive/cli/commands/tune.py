@@ -191,6 +191,8 @@ def _analyse(
 
 
 def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Path) -> None:
+    from redrive.ledger.limits import gates
+
     if len(findings) > 1:
         raise InvalidInput(
             f"a scenario describes one destination or handler, but {len(findings):,} match",
@@ -201,8 +203,8 @@ def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Pat
     scopes = [Gate(GateKind.HANDLER, history.handler)]
     if len(history.timelines) == 1:
         scopes.insert(0, Gate(GateKind.DESTINATION, next(iter(history.timelines))))
-    limits_by_scope = {view.gate: view for view in app.limits.list() if view.rate or view.concurrency}
-    limits = next((limits_by_scope[scope] for scope in scopes if scope in limits_by_scope), None)
+    views = app.ledger.read_sync(lambda tx: gates.find_many(tx, app.ledger.estimate(), scopes))
+    limits = next((view for view in views if view.rate or view.concurrency), None)
     text = scenario_text(findings[0], app.worker_settings.breaker, limits)
     try:
         with path.open("x", encoding="utf-8") as file:

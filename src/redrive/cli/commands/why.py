@@ -13,6 +13,7 @@ from redrive.cli.health_output import describe_blocker
 from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.gates import EACH
 from redrive.domain.values import duration_us
 from redrive.insight import capacity
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
@@ -222,10 +223,13 @@ def _limit_usage_row(limit_stats: LimitStatistics, names: Mapping[str, str]) -> 
     if limit_stats.tokens is not None and limit_stats.burst is not None:
         tokens = f"{limit_stats.burst - limit_stats.tokens} of {limit_stats.burst}"
     concurrency = "-" if limit_stats.concurrency is None else f"{limit_stats.in_use} of {limit_stats.concurrency}"
+    if limit_stats.name == EACH and limit_stats.kind in ("tenant", "destination"):
+        tokens = f"{limit_stats.burst} per {limit_stats.kind}" if limit_stats.burst else "-"
+        concurrency = f"{limit_stats.concurrency} per {limit_stats.kind}" if limit_stats.concurrency else "-"
     return (
-        gate_text(limit_stats.kind, limit_stats.name, names),
-        limit_stats.rate or "-",
+        gate_text(limit_stats.kind, limit_stats.name, names, limit_stats.handler) + " (exempt)" * limit_stats.exempt,
+        (limit_stats.rate or "-") + " (inherited)" * ("rate" in limit_stats.inherited),
         used if limit_stats.rate else "-",
         tokens,
-        concurrency,
+        concurrency + " (inherited)" * ("concurrency" in limit_stats.inherited),
     )

@@ -25,6 +25,7 @@ from redrive.console.formatting import (
     plural,
     shell_quote,
 )
+from redrive.console.pages.limits import tenant_limits
 from redrive.console.pages.redrives import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
@@ -105,6 +106,7 @@ def show(visit: UserContext) -> Response:
         paused=pause,
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
+        limits=[] if visit.tenant is None else tenant_limits(visit, visit.tenant),
     )
 
 

@@ -54,6 +54,7 @@ def show(visit: UserContext) -> Response:
         whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
         rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
         limits={**_limit_form_values(gate), "limits": _configured_limit(gate).digest},
+        inherited={name: f"inherits {getattr(gate, name)}" for name in (gate.inherited if gate else ())},
     )
 
 
@@ -63,9 +64,8 @@ def _configured_limit(gate: GateView | None) -> Limit:
 
 
 def _limit_form_values(gate: GateView | None) -> dict[str, str]:
-    """Return the effective limits as form values."""
-    rate, concurrency = (gate.rate, gate.concurrency) if gate is not None else (None, None)
-    return {"rate": rate or "", "concurrency": "" if concurrency is None else str(concurrency)}
+    """Return the effective limits as form values, except the inherited ones."""
+    return {name: "" if gate is None or name in gate.inherited else str(getattr(gate, name) or "") for name in _LIMITS}
 
 
 def limit(visit: UserContext) -> Response:

@@ -147,6 +147,22 @@ def is_known_name(tx: Tx, gate: Gate) -> bool:
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
 
 
+def refuse_limit_only_scope(tx: Tx, gate: Gate) -> None:
+    """Raise :class:`InvalidInput` for a scope that can have a limit, but cannot be paused, unblocked or explained.
+
+    The name ``*`` is accepted if deliveries have it, and then means only those deliveries.
+    """
+    if gate.handler is not None:
+        hint = "select either the handler or the tenant"
+        raise InvalidInput(f"{gate} can only have limits", param="gate", hint=hint)
+    kind = gate.kind.label
+    statement = "tenant_has_deliveries" if gate.kind is GateKind.TENANT else "destination_has_deliveries"
+    if gate.is_template and not tx.rows(sql(statement), (gate.name,))[0][0]:
+        wider_scope = "everything" if gate.kind is GateKind.TENANT else f"the handler {WEBHOOK}"
+        hint = f"name one {kind}, or select {wider_scope}"
+        raise InvalidInput(f"* stands for each {kind} only when you set or clear a limit", param="gate", hint=hint)
+
+
 def register_policy(tx: Tx, now: int, policy: str) -> None:
     """Make a cleanup policy's name known as a destination, and lock that record until the transaction ends."""
     tx.run(sql("maintenance_set"), (_policy_job(policy), now))

@@ -104,6 +104,10 @@ END
 -- $1 a job destination's name, or a webhook destination's ID
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
 
+-- name: tenant_has_deliveries
+-- $1 tenant
+SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text)
+
 -- name: gate_names (postgres)
 -- Known scope names of one kind, including at most 10,000 taken from deliveries. $1 kind
 WITH RECURSIVE

@@ -57,6 +57,10 @@ class LimitStatistics(Record):
     places_used: float | None
     handler: str | None = None
     """The handler, if the scope has only one handler's deliveries of the tenant ``name``."""
+    inherited: tuple[str, ...] = ()
+    """Which of ``rate``, ``concurrency`` and ``max_waiting`` come from the scope named ``*``."""
+    exempt: bool = False
+    """Whether the scope inherits nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +152,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         gates=tuple(
             _gate_statistics(view, weighted_attempts, served, elapsed_us)
             for view in gate_views
-            if view.rate or view.concurrency
+            if view.rate or view.concurrency or view.exempt
         ),
     )
 
@@ -206,6 +210,8 @@ def _gate_statistics(
         in_use=view.in_use,
         places_used=None if view.concurrency is None else _rounded(view.in_use / view.concurrency),
         handler=view.handler,
+        inherited=view.inherited,
+        exempt=view.exempt,
     )
 
 

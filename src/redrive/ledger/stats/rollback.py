@@ -41,13 +41,13 @@ def read_limit(tx: Tx, now: int) -> RollbackLimit:
     if not features:
         return RollbackLimit(OLDEST_TRACKED_RELEASE, {}, 0)
     release = next(iter(features.values()))
-    return RollbackLimit(release, features, _count_older_workers(tx, now, release))
+    return RollbackLimit(release, features, count_older_workers(tx, now, release))
 
 
 def start_using(tx: Tx, now: int, feature: Feature) -> None:
     """Record a feature that has no trigger, or raise :class:`Conflict` while a live worker would mishandle it."""
     record(tx, feature)
-    if _count_older_workers(tx, now, feature.release):
+    if count_older_workers(tx, now, feature.release):
         release = _release_name(feature.release)
         message = f"{FIRST_USE_REFUSED} {feature.description} while workers older than {release} are running"
         raise Conflict(message, hint=FIRST_USE_HINT)
@@ -58,6 +58,7 @@ def _release_name(version: str) -> str:
     return version.partition(".dev")[0]
 
 
-def _count_older_workers(tx: Tx, now: int, release: str) -> int:
+def count_older_workers(tx: Tx, now: int, release: str) -> int:
+    """Count the live workers that are older than a release."""
     workers = map(RunningWorker._make, tx.rows(sql("migration_workers"), (now - LIVE_US,)))
     return sum(is_older(worker.version, release) for worker in workers)
