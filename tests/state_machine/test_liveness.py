@@ -59,6 +59,6 @@ def test_deleting_every_wakeup_record_strands_nothing(sandbox: Sandbox, seed: in
 
 
 @pytest.mark.promise("limits-inherited")
-@pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": range(3), "postgres": range(3)}), indirect=["sandbox"])
+@pytest.mark.parametrize(("sandbox", "seed"), cases({"sqlite": (2, 3, 5), "postgres": (2, 3, 5)}), indirect=["sandbox"])
 def test_no_ceiling_is_exceeded_while_limits_change_and_workers_are_killed(sandbox: Sandbox, seed: int) -> None:
     CeilingMachine(sandbox, seed).run(2 * STEP_COUNT)

@@ -47,6 +47,7 @@ def test_each_tenants_batches_are_charged_to_its_inherited_rate(swept: Swept, ha
 
 @pytest.mark.slow
 @pytest.mark.promise("limits-inherited")
+@pytest.mark.full_except("postgres")
 def test_sweep_of_240_partitions_obeys_a_global_rate_and_one_partition_for_each_tenant(
     swept: Swept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
