@@ -1,5 +1,8 @@
 """Limits named ``*`` in the CLI, the REST API, the client and the console."""
 
+import time
+from contextlib import closing
+
 import pytest
 from tests.support.api_rig import ApiRig
 from tests.support.cli_rig import ok, run
@@ -14,6 +17,9 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.errors import InvalidInput
+from redrive.rehearsal.leftovers import clean_up
+from redrive.rehearsal.names import ROUTES
+from redrive.rehearsal.rig import RehearsalHarness
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("limits-inherited")]
 EACH_TENANT, EACH_DESTINATION = Gate.for_tenant("*"), Gate(GateKind.DESTINATION, "*")
@@ -149,6 +155,19 @@ def test_application_accepts_the_tables_of_the_configuration_file():
     tables = {"tenant": {"gold": {"exempt": True}}, "handler": {"export": {"tenant": {"*": {"concurrency": 1}}}}}
     with Redrive("sqlite:///unused.db", limits=tables) as app:
         assert app.configured_limits == {GOLD: Limit(exempt=True), EACH_EXPORTER: Limit(concurrency=1)}
+
+
+def test_rehearsal_is_exempt_until_its_cleanup(rig):
+    for template in (EACH_TENANT, EACH_DESTINATION, Gate.for_tenant("*", handler="webhook")):
+        rig.app.limits.set(template, concurrency=1)
+    limits_before = own_limits(rig)
+    with closing(RehearsalHarness(rig.app, "x", time.sleep)) as rehearsal:
+        rehearsal.point("/hooks")
+        rehearsal.publish("first")
+        rehearsal.publish("second")
+        assert len(rig.desk.reserve(2, routes=ROUTES)) == 2
+    list(clean_up(rig.app, "x"))
+    assert own_limits(rig) == limits_before
 
 
 def test_console_sets_and_clears_limits_without_copying_inherited_values(rig):

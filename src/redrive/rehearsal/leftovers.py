@@ -19,6 +19,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
 from redrive.operations.operator_api import MAX_PAGE
 from redrive.recovery.preview import Selection
+from redrive.rehearsal.exemptions import set_exemption
 from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor, administrator
 from redrive.rehearsal.report import require
 
@@ -86,6 +87,7 @@ def _remove_destinations(app: Redrive, reason: str) -> None:
     for tenant in TENANTS:
         for destination in app.destinations.list(tenant=tenant):
             if destination.name == tenant:
+                set_exemption(app, destination, reason, exempt=False)
                 app.destinations.remove(tenant, tenant=tenant, actor=administrator(), reason=reason)
         # Include those that an interrupted cleanup has removed.
         removed_ids = [destination.destination_id for destination in app.destinations.list(tenant=tenant, removed=True)]

@@ -15,6 +15,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.producer.producer import MIB
 from redrive.producer.results import to_publications
 from redrive.queues.url import DATABASE
+from redrive.rehearsal.exemptions import set_exemption
 from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor, administrator
 from redrive.rehearsal.processes import WorkerProcess
 from redrive.rehearsal.receiver import Behaviour, RehearsalReceiver, address_policy
@@ -83,6 +84,7 @@ class RehearsalHarness:
             destination = registry.add(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
         if not destination.enabled:
             registry.enable(tenant, tenant=tenant, actor=actor(), reason=self.reason)
+        set_exemption(self.app, destination, self.reason, exempt=True)
         self._destinations[tenant] = destination
         if self._running_workers:
             self.sleep(2 * CACHE_TTL_S)  # workers cache destinations
