@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
-from redrive.runtime.parent_check import BOUND_DATABASE
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.settings import WorkerSettings
 
@@ -25,6 +24,7 @@ class _DefaultUrl(str):
     __slots__ = ()
 
 
+BOUND_DATABASE: Final = "application database"
 DEFAULT_LEDGER: Final = "sqlite:///redrive.db"
 UNSPECIFIED_LEDGER: Final[str] = _DefaultUrl(DEFAULT_LEDGER)
 _SHARES_ENGINE: Final = ContextVar("redrive_shares_engine", default=False)

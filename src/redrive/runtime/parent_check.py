@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
+from redrive.runtime.engine_binding import BOUND_DATABASE
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
-BOUND_DATABASE: Final = "application database"
 _LEDGER: Final = "ledger"
 _VARIABLE: Final = "_REDRIVE_PARENT_DATABASES"
 _MISMATCH_HINT: Final = (
