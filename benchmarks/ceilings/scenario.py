@@ -17,7 +17,7 @@ from redrive.insight.status_report import read_status
 
 EACH_TENANT = Gate.for_tenant("*")
 LIMITS: dict[str, dict[str, Any]] = {"concurrency": {"concurrency": TENANT_CONCURRENCY}, "bucket": {"rate": "10/s"}}
-JOBS, SHORT_JOBS, DBOS_JOBS = 10_000, 4000, 1000
+JOBS, SHORT_JOBS, DBOS_JOBS = 10_000, 4000, 400
 
 
 def with_limits(

@@ -291,8 +291,8 @@ DECLARE
 BEGIN
   tight := ARRAY(SELECT g.gate FROM {schema}.gate g
                  WHERE g.gate = ANY (of_gates) AND g.concurrency IS NOT NULL
-                   AND (g.waiters IS NOT NULL OR g.concurrency < most + (SELECT count(*) FROM {schema}.permit p
-                                                                         WHERE p.gate = g.gate AND p.given_away = 0)));
+                   AND (SELECT count(*) > 0 AND (g.waiters IS NOT NULL OR g.concurrency < most + count(*))
+                        FROM {schema}.permit p WHERE p.gate = g.gate AND p.given_away = 0));
   IF tight <> '{}' THEN
     DELETE FROM {schema}.permit p
     WHERE p.gate = ANY (tight)

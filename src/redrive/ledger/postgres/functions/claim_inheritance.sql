@@ -29,7 +29,7 @@ DECLARE
 BEGIN
   FOR inherited IN
     WITH scope AS MATERIALIZED (
-      SELECT f.position, s.kind, s.name, s.template, d.tenant, g.gate, g.is_limited
+      SELECT f.position, s.kind, s.name, chr(30) || s.name AS stored_name, s.template, d.tenant, g.gate, g.is_limited
       FROM unnest(seqs, states) WITH ORDINALITY f (seq, state, position)
       CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
       CROSS JOIN LATERAL {schema}.inheriting_scopes_1(d.handler, d.destination, d.tenant) s
@@ -38,7 +38,7 @@ BEGIN
       WHERE f.state < 2 AND s.kind || s.template = ANY (templates)
     ), created AS (
       INSERT INTO {schema}.gate AS g (kind, name, origin, tokens, per_us, interval_ns, burst, concurrency)
-      SELECT s.kind, chr(30) || s.name, 'inherited', CASE WHEN i.takes_rate THEN t.tokens END,
+      SELECT s.kind, s.stored_name, 'inherited', CASE WHEN i.takes_rate THEN t.tokens END,
              CASE WHEN i.takes_rate THEN t.per_us END, CASE WHEN i.takes_rate THEN t.interval_ns END,
              CASE WHEN i.takes_rate THEN t.burst END, CASE WHEN i.takes_concurrency THEN t.concurrency END
       FROM scope s
@@ -56,7 +56,7 @@ BEGIN
       RETURNING g.kind, g.name, g.gate, g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL AS is_limited
     )
     SELECT s.position, coalesce(s.gate, n.gate) AS gate, coalesce(s.is_limited, n.is_limited) AS is_limited
-    FROM scope s LEFT JOIN created n ON s.gate IS NULL AND n.name = chr(30) || s.name AND n.kind = s.kind
+    FROM scope s LEFT JOIN created n ON n.name = s.stored_name AND n.kind = s.kind
   LOOP
     IF inherited.gate IS NULL THEN
       states[inherited.position] := 2;
