@@ -50,6 +50,8 @@ def test_twelve_thousand_pauses_and_limits_are_all_honoured_and_listed(harness):
     queue.add_each({"tenant": f"r{number}", "destination": ""} for number in range(1, COUNT + 1))
 
     harness.pass_time(2 * HOUR)
+    explanation = Insight(ledger).why(tenant="zeta")
+    assert {explanation.code, *(reason.code for reason in explanation.also)} == {"paused", "no_worker"}
     harness.reap()
     assert [seq for (seq,) in harness.ask("SELECT seq FROM @dead_letter")] == expiring
 
@@ -65,6 +67,7 @@ def test_twelve_thousand_pauses_and_limits_are_all_honoured_and_listed(harness):
     status = ok("status", *options, "-o", "json").json
     paused_count = sum(total["blockers"] for total in status["health"]["totals"] if total["code"] == "paused")
     assert len(status["pauses"]) == paused_count == COUNT + 2
+    assert len(ok("status", *options).out.splitlines()) < 30
     assert len(ok("limit", "list", *options, "-o", "jsonl").lines) == 2 * COUNT + 2
 
     # A configured limit that sorts after all the others is removed with its configuration.

@@ -73,6 +73,7 @@ PAGE = b'<!DOCTYPE html><html lang="en"><head><title>Organisation</title></head>
         (b'<?xml version="1.0"?>\n<!DOCTYPE html PUBLIC "-//W3C//DTD XHTML 1.1//EN">', {}, False, True),
         (PAGE.decode().encode("utf-16"), {}, False, True),
         (PAGE[:20], {}, True, True),
+        (b"<head><title>Sign in</title></head>", {}, False, True),
         (gzip.compress(PAGE, mtime=0)[:-20], {"content-type": "", "content-encoding": "gzip"}, True, True),
         (zlib.compress(PAGE), {"content-type": "", "content-encoding": "deflate"}, False, True),
         (b"\x1b" * 500, {"content-encoding": "br"}, False, True),

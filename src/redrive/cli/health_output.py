@@ -13,6 +13,8 @@ from redrive.ledger.records import StatusView, format_span
 
 _MAX_NOTES: Final = 3
 """Number of blockers that are listed although they need no action."""
+_MAX_IDLE_PAUSES: Final = 10
+"""Number of pauses that are listed although no work was found behind them."""
 _CONDITIONS: Final = {
     BlockerCode.FAILING: "failing",
     BlockerCode.SERVICES_DIFFER: "misconfigured",
@@ -82,11 +84,13 @@ def describe_blocker(blocker: WorkBlocker, now: int) -> str:
 def blocker_rows(report: HealthReport, blockers: Sequence[WorkBlocker]) -> Iterable[tuple[str, str]]:
     """Yield a (severity, text) row for some of a report's blockers, and count the problems that the report omits."""
     notes = [blocker for blocker in blockers if blocker.severity is BlockerSeverity.INFO]
-    for blocker in [blocker for blocker in blockers if blocker not in notes[_MAX_NOTES:]]:
+    idle_pauses = [blocker for blocker in blockers if blocker.code is BlockerCode.PAUSED and not blocker.waiting.count]
+    omitted = idle_pauses[_MAX_IDLE_PAUSES:]
+    for blocker in [blocker for blocker in blockers if blocker not in (*notes[_MAX_NOTES:], *omitted)]:
         yield blocker.severity.value, describe_blocker(blocker, report.now_at)
     total = sum(total.blockers for total in report.totals if total.severity is not BlockerSeverity.INFO)
-    if blockers and total > len(report.problems):
-        yield "blockers", f"and {total - len(report.problems):,} more; narrow them with redrive why --tenant NAME"
+    if blockers and (unlisted := total - len(report.problems) + len(omitted)) > 0:
+        yield "blockers", f"and {unlisted:,} more; narrow them with redrive why --tenant NAME"
 
 
 def _affected(blocker: WorkBlocker) -> str:

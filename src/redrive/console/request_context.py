@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -357,7 +358,7 @@ class UserContext(RequestContext):
             pauses=pauses,
             going_out=running_replays,
             has_queues=bool(self.app.queues),
-            state=" ".join([state, *state_parts]),
+            state=hashlib.sha256(" ".join([state, *state_parts]).encode()).hexdigest()[:16],
             **facts,
         )
 

@@ -121,12 +121,6 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     blockers: list[_RankedReason] = []
     if (blocker := find_blocker(tx, seq)) is not None:
         blockers.append(_RankedReason(FOREVER, 1, StateReason(blocker.kind, describe_blocker(blocker, now)), True))
-    elif view.deadline_at <= now:
-        text = (
-            f"reached max_age {format_time(view.deadline_at, now)}: "
-            "a running worker will dead-letter it as age_exhausted"
-        )
-        blockers.append(_RankedReason(FOREVER, -1, StateReason("expired", text, view.deadline_at)))
     if view.hold == "operator":
         blockers.append(_RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released")))
     finder = CauseFinder(tx, now, view.tenant)
@@ -136,6 +130,12 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
         if cause.code is not BlockerCode.HELD and not (cause.code in _DELAYS and cause.severity is BlockerSeverity.INFO)
     }
     blockers += [ranked for cause, ranked in causes.items() if cause.code not in _DELAYS]
+    if view.deadline_at <= now and not any(ranked.age_stops for ranked in blockers):
+        text = (
+            f"reached max_age {format_time(view.deadline_at, now)}: "
+            "a running worker will dead-letter it as age_exhausted"
+        )
+        blockers.append(_RankedReason(FOREVER, -1, StateReason("expired", text, view.deadline_at)))
     if view.hold == "destination_disabled" and all(cause.code is not BlockerCode.DISABLED for cause in causes):
         text = "held because its destination was disabled; a running worker will release it"
         blockers.append(_RankedReason(FOREVER, 0, StateReason("disabled", text)))

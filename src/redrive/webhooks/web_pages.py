@@ -10,7 +10,9 @@ from typing import Final
 from redrive.webhooks.observation import Response
 
 _PREAMBLE: Final = r"(?:[\s\ufeff]|<!--.*?-->|<\?xml[^>]*>)*+"
-_DOCUMENT: Final = re.compile(_PREAMBLE + r"<(?:!doctype\s*html|html)[\s>]", re.IGNORECASE | re.DOTALL)
+_DOCUMENT: Final = re.compile(
+    _PREAMBLE + r"<(?:!doctype\s*html|html|head|body|meta|title)[\s>]", re.IGNORECASE | re.DOTALL
+)
 _UNDECIDED: Final = re.compile(_PREAMBLE + r"(?:<!--.*|<[^>]*)?", re.DOTALL)
 """Matches a body that ends before its first tag does."""
 _HTML_TYPES: Final = (b"text/html", b"application/xhtml+xml")
