@@ -41,13 +41,13 @@ ON_PURPOSE = {
         (
             "`python seed.py -o json`: its answer[0].count was 1, and is 2",
             "`python seed.py -o json`: its answer[0].waiting was 1, and is 2",
-            "`python seed.py -o json`: its answer[0].blockers gained dead_letters blk_e01827a641ba479c",
+            "`python seed.py -o json`: its answer[0].blockers gained dead_letters blk_4f31bb13b6395943",
             *(f"health.{part}[1].severity was 'warning', and is 'incident'" for part in ("totals", "blockers")),
             *(f"health.{part}[1].scope was 'tenant', and is 'handler'" for part in ("totals", "blockers")),
-            "health.blockers[1].id was 'blk_dddbaaacdc62c5dd', and is 'blk_e01827a641ba479c'",
+            "health.blockers[1].id was 'blk_dddbaaacdc62c5dd', and is 'blk_4f31bb13b6395943'",
             "health.blockers[1].name was 'globex', and is 'charge'",
             "health.blockers[1].command was 'redrive failures --tenant globex', and is \"redrive recover --handler "
-            "charge --category rejected --error - --location 'shop.py:40 in charge' --tenant globex\"",
+            "charge --category rejected --error - --location 'shop.py in charge' --tenant globex\"",
             f"health.blockers[1].delivery was None, and is '{_DEAD_CHARGE}'",
         ),
         "a new dead letter is an incident",

@@ -74,6 +74,7 @@ def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scen
         }
         cases = [(group.filters, group.count) for group in groups]
         location_counts = {FILE: 5, f"{FILE}:{LINE}": 2, f"{FILE}:{LINE // 10}": 0, BUG[:-1]: 0, "-": 0}
+        location_counts |= {f"{FILE} in invoice": 5, f"{FILE} in invoic": 0, f"{FILE[:-1]} in invoice": 0}
         for filters, count in cases + [({"location": text}, count) for text, count in location_counts.items()]:
             assert len(operations.dead_letters(DeadLetterFilter(**filters)).items) == count, filters
             assert len(operations.search(DeliveryFilter(**filters)).items) == count, filters

@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
+from redrive.domain.failure_cause import ABSENT as ABSENT
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
@@ -321,10 +322,6 @@ class DeadLetterCount(Record):
     count: int
     oldest_at: int
     newest_at: int
-
-
-ABSENT: Final = "-"
-"""The filter value that selects deliveries without an exception class or location."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import enum
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from redrive.domain.failure_cause import FailureCause, without_line
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import IMPORT_CATEGORIES
 from redrive.insight.health.stuck_tenants import StuckReason
@@ -176,6 +177,22 @@ class FailureGroup(Record):
             if self.paused
             else f"redrive pause {scope} --age stop --reason failing"
         )
+
+
+def at_any_line(group: FailureGroup) -> FailureGroup:
+    """Return a group with filters and commands that select its whole cause, at any line of the function."""
+    if group.location is None:
+        return group
+    return replace(group, filters=group.filters | {"location": without_line(group.location)})
+
+
+def cause_of(group: FailureGroup) -> FailureCause | None:
+    """Return the cause of a handler's or destination's group. A tenant's group has several."""
+    if group.handler is None or group.category is None:
+        return None
+    return FailureCause.of(
+        group.handler, group.destination, group.task, group.category, group.status, group.error, group.location
+    )
 
 
 def trend_label(group: FailureGroup) -> str | None:

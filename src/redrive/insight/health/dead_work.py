@@ -1,4 +1,4 @@
-"""Open dead letters as blockers: an incident for each failure until it is acknowledged, and one for the rest."""
+"""Open dead letters as blockers: an incident for each cause until it is acknowledged, and one for the rest."""
 
 from __future__ import annotations
 
@@ -9,17 +9,18 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
-from redrive.domain.handlers import ALERT, WEBHOOK, executor_of, is_reported_error
+from redrive.domain.failure_cause import FailureCause
+from redrive.domain.handlers import ALERT, WEBHOOK
 from redrive.domain.identity import to_text
 from redrive.domain.recovery import RecoveryOption
 from redrive.insight.explanation import describe_failure
-from redrive.insight.failures.records import FailureGroup
+from redrive.insight.failures.records import FailureGroup, at_any_line
 from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseScope, sole_tenant
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.queries.ambiguity import find_recovery_options
-from redrive.ledger.records import ABSENT, Count
+from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 from redrive.ledger.times import format_iso
@@ -32,15 +33,11 @@ _MAX_LISTED: Final = 3
 
 
 class DeadGroup(NamedTuple):
-    """The unacknowledged dead letters of one failure or, if ``handler`` is empty, of all customers' endpoints."""
+    """The unacknowledged dead letters of one cause or, if its handler is empty, of all customers' endpoints."""
 
-    handler: str
-    destination: str | None
-    task: str | None
-    category: str
-    status: int | None
-    error: str | None
+    cause: FailureCause
     location: str | None
+    """The location of the newest dead letter, with its line."""
     size: int
     since_at: int
     destination_name: str | None
@@ -51,19 +48,14 @@ class DeadGroup(NamedTuple):
     tenant: str | None
     """The tenant, if there is only one."""
 
-    @property
-    def filters(self) -> dict[str, str | int]:
-        """The search filters that select the failure."""
-        filters: dict[str, str | int | None] = {
-            "handler": self.handler,
-            "destination": self.destination,
-            "scope": self.task,
-            "category": self.category,
-            "status": self.status,
-        }
-        if executor_of(self.handler) != WEBHOOK or is_reported_error(self.handler, self.category):
-            filters |= {"error": self.error or ABSENT, "location": self.location or ABSENT}
-        return {name: value for name, value in filters.items() if value is not None}
+    def merge(self, older: DeadGroup) -> DeadGroup:
+        """Add the dead letters that have the same cause at another line."""
+        return self._replace(
+            size=self.size + older.size,
+            since_at=min(self.since_at, older.since_at),
+            failed_at=min(self.failed_at, older.failed_at),
+            tenant=self.tenant if self.tenant == older.tenant else None,
+        )
 
 
 def add_dead_letters(
@@ -85,15 +77,16 @@ def add_dead_letters(
     listed = groups if is_exhaustive else groups[:_MAX_LISTED]
     options = _find_options(tx, listed)
     for group in listed:
-        scope = CauseScope("handler", group.handler) if group.handler else everything
-        if group.destination:
-            scope = CauseScope("destination", group.destination, group.owner)
+        scope = CauseScope("handler", group.cause.handler) if group.cause.handler else everything
+        if group.cause.destination:
+            scope = CauseScope("destination", group.cause.destination, group.owner)
         count = Count(group.size, is_capped)
-        tenants = [group.tenant] if group.tenant and not (is_capped or group.destination) else []
+        tenants = [group.tenant] if group.tenant and not (is_capped or group.cause.destination) else []
         since = f" --since {format_iso(group.failed_at)}" if has_acknowledged else ""
         option = options.get(bytes(group.newest_id), RecoveryOption.NONE)
         describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, option)
-        cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=str(group.filters))
+        detail = str(group.cause.filters)
+        cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=detail)
         blockers.add(cause, count, to_text("dlv", bytes(group.newest_id)), tenants)
         remaining -= group.size
     if remaining > 0:
@@ -101,16 +94,16 @@ def add_dead_letters(
         describe = partial(_overview, _count_text(count, "other open" if groups else "open"), "see why", tenant)
         severity = INFO if are_acknowledged else WARNING
         blockers.add(Cause(BlockerCode.DEAD_LETTERS, severity, everything, oldest_at, describe), count)
-    return {group.handler or WEBHOOK for group in groups}
+    return {group.cause.handler or WEBHOOK for group in groups}
 
 
 def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup]) -> set[str]:
     """Return the IDs of the failures that have any of the newest unacknowledged dead letters."""
     groups = _read_groups(tx, tenant, _MAX_MATCHED, merge_endpoints=False)
-    causes = [(group.filters, group.tenant) for group in groups]
+    causes = [(group.cause.filters, group.tenant) for group in groups]
     return {
         failure.id
-        for failure in failures
+        for failure in map(at_any_line, failures)
         if any(
             failure.filters.items() <= {**cause, "tenant": owner or failure.tenant}.items() for cause, owner in causes
         )
@@ -119,12 +112,16 @@ def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGr
 
 def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool) -> list[DeadGroup]:
     params = (tenant, ReasonCode.CUSTOMER.value, cap, ALERT, int(merge_endpoints))
-    return list(map(DeadGroup._make, tx.rows(sql("letters_unacknowledged"), params)))
+    groups: dict[FailureCause, DeadGroup] = {}
+    for row in tx.rows(sql("letters_unacknowledged"), params):
+        group = DeadGroup(FailureCause.of(*row[:7]), *row[6:])
+        groups[group.cause] = groups[group.cause].merge(group) if group.cause in groups else group
+    return list(groups.values())
 
 
 def _find_options(tx: Tx, groups: Sequence[DeadGroup]) -> dict[bytes, RecoveryOption]:
     """Return the recovery option of each failure's newest dead letter, by delivery ID."""
-    delivery_ids = b"".join(bytes(group.newest_id) for group in groups if group.handler)
+    delivery_ids = b"".join(bytes(group.newest_id) for group in groups if group.cause.handler)
     ids_by_seq: dict[int, bytes] = dict(tx.rows(sql("successor_seqs"), (delivery_ids,))) if delivery_ids else {}
     return {bytes(ids_by_seq[seq]): option for seq, option in find_recovery_options(tx, ids_by_seq).items()}
 
@@ -137,17 +134,19 @@ def _describe_group(
     failures: Sequence[FailureGroup],
     option: RecoveryOption,
 ) -> Wording:
-    if not group.handler:
+    if not group.cause.handler:
         remedy = "recover or acknowledge each endpoint's dead letters; list the endpoints"
         return _overview(f"{_count_text(count)} at customers' endpoints", remedy, tenant)
-    subject = f"task {group.task}" if group.task else f"handler {group.handler}"
+    subject = f"task {group.cause.task}" if group.cause.task else f"handler {group.cause.handler}"
     if group.owner:
         subject = f"destination {group.destination_name}{of_tenant(group.owner)}"
     elif tenant:
         subject += of_tenant(tenant)
-    cause = f"raised {group.error}" if group.error else describe_failure(group.category, group.status, group.handler)
-    filters = group.filters
-    commands = (failure.cancel_command or failure.recover_command for failure in failures if failure.filters == filters)
+    handler, _, _, category, status, error, _ = group.cause
+    cause = f"raised {error}" if error else describe_failure(category, status, handler)
+    filters = group.cause.filters
+    matching = (failure for failure in map(at_any_line, failures) if failure.filters == filters)
+    commands = (failure.cancel_command or failure.recover_command for failure in matching)
     command = next(commands, None) or f"redrive recover {_options(filters)}{option}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"
     check = ", check that a second run is safe" if "--allow-in-doubt" in command else ""

@@ -7,13 +7,21 @@ from collections.abc import Collection
 from functools import partial
 from typing import Final
 
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.insight.failures.records import (
+    FailureGroup,
+    FailureKind,
+    FailureReport,
+    FailureState,
+    at_any_line,
+    cause_of,
+)
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.health import wording
@@ -207,23 +215,26 @@ class _Survey:
             groups = [group for group in groups if group.waiting or (dying and group.handler in (None, *dying))]
             needs_waiting = WEBHOOK not in dying
         self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
-        for group in groups:
+        latest: dict[FailureCause | str, FailureGroup] = {}
+        for group in sorted(groups, key=lambda group: -group.last_seen_at):
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
             if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
-                self._add_failing_jobs(group)
+                self._add_failing_jobs(group, latest.setdefault(cause_of(group) or group.id, group).cause)
         self._add_failing_destinations(failures, groups, needs_waiting)
         return report.complete and _lists_all_failing_jobs(report)
 
-    def _add_failing_jobs(self, group: FailureGroup) -> None:
-        subject, command = group.subject, group.recover_command
+    def _add_failing_jobs(self, group: FailureGroup, failure: str) -> None:
+        """Add a group to the blocker of its cause, which has a group for each line. ``failure`` names the latest."""
+        subject, command = group.subject, at_any_line(group).recover_command
         tenants = [] if group.more or group.tenant else [entry.tenant for entry in group.top_tenants]
         if (tenant := sole_tenant(tenants)) and command:
             subject += wording.of_tenant(tenant)
             command += "" if "tenant" in group.filters else wording.tenant_option(tenant)
-        describe = partial(wording.failing, subject, group.cause, command, is_imported=group.is_imported)
+        describe = partial(wording.failing, subject, failure, command, is_imported=group.is_imported)
         severity = WARNING if self._is_paused(group) else INCIDENT
         scope = CauseScope(group.kind.value, group.name, group.tenant)
-        cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
+        detail = str(failure_cause.filters) if (failure_cause := cause_of(group)) else group.id
+        cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=detail)
         self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example, tenants)
 
     def add_slowed_tenants(self) -> None:

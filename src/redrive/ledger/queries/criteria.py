@@ -62,7 +62,7 @@ class _KeywordFilters:
     error: str | None = None
     """Exception class of the last attempt, such as ``KeyError``, or ``-`` for none."""
     location: str | None = None
-    """The last exception's location: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
+    """The last exception's location: ``FILE`` or ``FILE:LINE``, optionally with ``in FUNCTION``, or ``-`` for none."""
     response_lost: bool | None = None
     """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
     lock: OrderKey | None = None
@@ -207,7 +207,9 @@ PARAMETERS: Final = (
     Parameter("sequence", "Sequence", "Filter by sequence key"),
     Parameter("category", "Last error", "Filter by the last outcome category, such as handler_error", Category),
     Parameter("error", "Exception class", "Filter by the last exception class, such as KeyError; - selects none"),
-    Parameter("location", "Location", "Filter by the last exception's FILE or FILE:LINE; - selects none"),
+    Parameter(
+        "location", "Location", "Filter by the last exception's FILE, FILE:LINE or 'FILE in FUNCTION'; - selects none"
+    ),
     Parameter("status", "HTTP status", "Filter by the last HTTP status, such as 404", int, maximum=999),
     Parameter(
         "cause", "Cause", f"Filter by the reason for dead-lettering: {', '.join(DeadLetterCause)}", DeadLetterCause

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+import string
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -32,6 +35,8 @@ _ORDER_SKEW_US: Final = 600_000_000
 
 A transaction can wait for locks between reading the clock and allocating keys, but no statement runs over a minute.
 """
+_MAX_SEPARATORS: Final = 5
+"""Number of places at which a location filter is split into file and function. A path may contain " in " too."""
 MAX_SEQ: Final = 2**63 - 1
 ERROR: Final = sa.case((attempt.c.status.is_(None), attempt.c.excerpt))
 """An attempt's exception class, which shares a column with the response excerpt."""
@@ -214,13 +219,23 @@ def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> lis
     if filters.location == ABSENT:
         last_attempt_clauses.append(attempt.c.location.is_(None))
     elif filters.location is not None:
-        # Include the separator, so that line 4 does not match line 42.
-        prefix = filters.location + (" " if ":" in filters.location else ":")
-        last_attempt_clauses.append(sa.func.substr(attempt.c.location + " ", 1, len(prefix)) == prefix)
+        last_attempt_clauses.append(_location_clause(filters.location))
     if last_attempt_clauses:
         unattempted = sa.true() if {filters.error, filters.location} <= {None, ABSENT} else sa.false()
         clauses.append(sa.func.coalesce(last_attempt_value(sa.and_(*last_attempt_clauses), owner), unattempted))
     return clauses
+
+
+def _location_clause(text: str) -> Clause:
+    """Match ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``FILE in FUNCTION`` at any line."""
+    location = attempt.c.location
+    prefix = text + (" " if ":" in text else ":")  # with the separator, line 4 does not match line 42
+    clauses = [location == text, sa.func.substr(location + " ", 1, len(prefix)) == prefix]
+    for separator in islice(re.finditer("(?= in )", text), _MAX_SEPARATORS):
+        file, function = text[: separator.start()] + ":", text[separator.start() :]
+        after_line = sa.func.ltrim(sa.func.substr(location, len(file) + 1), string.digits)
+        clauses.append(sa.and_(sa.func.substr(location, 1, len(file)) == file, after_line == function))
+    return sa.or_(*clauses)
 
 
 def index_range(

@@ -8,7 +8,7 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
   AND state || '' = 'open' AND coalesce(acknowledged_at, 0) = 0
 
 -- name: letters_unacknowledged
--- The newest ones by failure, as dead_work.DeadGroup. All customers' endpoints form one group, without a handler.
+-- The newest ones by cause and line, for dead_work.DeadGroup. All customers' endpoints form one group, without a handler.
 -- $1 tenant, or null for all $2 the reason that an endpoint records when its customer disables it $3 cap $4 ignored handler
 -- $5 1, or 0 to group each endpoint's dead letters by failure too
 WITH letters AS MATERIALIZED (
