@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from redrive.cleanup.sweeps import Sweeps
     from redrive.config import alert_target, webhook_settings
     from redrive.config import limits as limit_settings
+    from redrive.config import parsers as setting_parsers
     from redrive.config.settings import Settings
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
@@ -75,6 +76,7 @@ else:
     alert_target = DeferredModule("redrive.config.alert_target")
     embedded = DeferredModule("redrive.runtime.embedded")
     limit_settings = DeferredModule("redrive.config.limits")
+    setting_parsers = DeferredModule("redrive.config.parsers")
     webhook_settings = DeferredModule("redrive.config.webhook_settings")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
@@ -135,6 +137,8 @@ class Redrive(
             one. Their idempotency keys, locks and sequences then apply in that tenant. Events never inherit a tenant.
         alerts: Where workers report incidents: a handler's name, a webhook or Slack URL, or a reference to a URL such
             as ``env:ALERTS_URL``.
+        alert_error_message: Add an example's stored exception message to alerts about failures.
+        public_url: The console's URL, such as ``https://ops.example.com/redrive``, to which alerts link.
         proxy: HTTP CONNECT proxy for webhooks and alerts: a URL, which may have credentials, or ``env:NAME``.
         proxy_by_name: Send proxies the host's name instead of its checked address. They must block private addresses.
 
@@ -181,6 +185,8 @@ class Redrive(
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
         inherit_tenant: bool = False,
         alerts: str | None = None,
+        alert_error_message: bool = False,
+        public_url: str | None = None,
         proxy: str | None = None,
         proxy_by_name: bool = False,
     ) -> None:
@@ -202,6 +208,9 @@ class Redrive(
         self.inherit_tenant = inherit_tenant
         self.mechanism = check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
+        require_type(alert_error_message, bool, "alert_error_message")
+        self.alert_error_message = alert_error_message
+        self.public_url = None if public_url is None else setting_parsers.check_public_url(public_url)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
         self.configured_limits: Mapping[Gate, Limit] | None = (

@@ -1,10 +1,14 @@
 """Test notices, the report of refused notices, and the manual's recipes."""
 
+import html
 import json
+import os
 import re
 import shlex
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import patch
 from urllib.parse import quote
 
 import pytest
@@ -14,6 +18,7 @@ from tests.support.engine_support import Receiver
 
 from redrive import Redrive
 from redrive.alerts import duty
+from redrive.alerts.notices import opened_notice, slack_message
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
@@ -113,29 +118,105 @@ def is_pagerduty_event(body):
 FORMATS = {"discord": is_discord_message, "teams": is_teams_message, "pagerduty": is_pagerduty_event}
 
 
-@pytest.mark.parametrize("service", FORMATS)
-def test_recipe_sends_the_format_that_its_service_documents(service, incidents, monkeypatch):
-    accepted, clock = [], Clock()
+CONSOLE = "https://ops.example.com/redrive"
+MARKDOWN = "[pay here](https://example.com) ``` ```` `` ` **x** <!channel> & @everyone"
+
+
+def recipes():
+    return "\n".join(re.findall(r"```python\n(.*?)```", RECIPES.read_text(), re.DOTALL))
+
+
+@pytest.fixture
+def accepted(service, monkeypatch):
+    """The bodies that a mock of the service has accepted."""
+    bodies = []
 
     def respond(request, number):
         if not FORMATS[service](body := json.loads(request.body)):
             return 400
-        accepted.append(body)
+        bodies.append(body)
         return 202
 
-    source = "\n".join(re.findall(r"```python\n(.*?)```", RECIPES.read_text(), re.DOTALL))
-    Path(f"{service}_app.py").write_text(f"import redrive\napp = redrive.Redrive(alerts={service!r})\n{source}")
-    with Receiver(respond) as mock, Redrive(clock=clock, alerts=service) as app:
+    with Receiver(respond) as mock:
         monkeypatch.setenv(f"{service.upper()}_URL", mock.url("/hook"))
         monkeypatch.setenv("PAGERDUTY_KEY", "k" * 32)
         monkeypatch.setenv("no_proxy", "*")
+        yield bodies
+
+
+def render(service, notice):
+    """Return the body that Slack's format or a recipe sends for a notice, if any."""
+    if service == "slack":
+        return slack_message(notice)
+    bodies, functions = [], {"app": SimpleNamespace(handler=lambda name: lambda function: function)}
+    exec(recipes(), functions)
+    functions["post"] = lambda url, body: bodies.append(body)
+    with patch.dict(os.environ, {f"{service.upper()}_URL": "", "PAGERDUTY_KEY": "k" * 32}):
+        functions[service](None, notice)
+    assert all(map(FORMATS[service], bodies))
+    return bodies[0] if bodies else None
+
+
+def notice_about(*names, **fields):
+    blockers = [replace(blocker("mail"), summary=name, command=shlex.join(["redrive", "why", name])) for name in names]
+    notice = opened_notice("alr_1", blockers, "production", 0)
+    return {**notice, "url": f"{CONSOLE}/failures?a=1&b=2", "message": None, **fields}
+
+
+@pytest.mark.parametrize("service", FORMATS)
+def test_recipe_sends_the_format_that_its_service_documents(service, incidents, accepted):
+    clock = Clock()
+    Path(f"{service}_app.py").write_text(f"import redrive\napp = redrive.Redrive(alerts={service!r})\n{recipes()}")
+    with Redrive(clock=clock, alerts=service, public_url=CONSOLE) as app:
         app.init()
         ok("check", "--test-alert", "--app", f"{service}_app:app")
-        exec(source, {"app": app})
+        exec(recipes(), {"app": app})
         survey_after(app, clock, 0, 40)
         incidents.clear()
         survey_after(app, clock, 40, 40)
     test, opened, resolved = accepted
+    assert CONSOLE not in json.dumps(test)
+    link = f"{CONSOLE}/handlers/mail"
     if service == "pagerduty":
         assert test["dedup_key"] != opened["dedup_key"] == resolved["dedup_key"]
         assert (opened["event_action"], resolved["event_action"]) == ("trigger", "resolve")
+        assert opened["links"][0]["href"] == link
+    elif service == "teams":
+        assert opened["attachments"][0]["content"]["actions"][0]["url"] == link
+    else:
+        assert f"](<{link}>)" in opened["content"]
+
+
+@pytest.mark.parametrize(("service", "field"), [("discord", "content"), ("slack", "text")])
+@pytest.mark.parametrize("code", ["failing", "digest"])
+def test_text_from_tenants_stays_inside_code_blocks(service, field, code):
+    text = render(service, notice_about(MARKDOWN, f"`{MARKDOWN}`", code=code, message=f"{MARKDOWN}``"))[field]
+    pieces = text.replace("``````", "``` ```").split("```")
+    outside, blocks = "".join(pieces[::2]), pieces[1::2]
+    assert len(pieces) % 2 == 1
+    assert not re.search("pay here|channel|everyone", outside)
+    if service == "slack":
+        assert re.findall("<(.*?)[|>]", text) == [f"{CONSOLE}/failures?a=1&amp;b=2"]
+    if code == "failing":
+        assert shlex.split(html.unescape(blocks[-1]))[-1] == MARKDOWN
+        assert "".join(blocks).count("pay here") >= 3, "the summary, the message and the command"
+
+
+@pytest.mark.parametrize(("service", "limit"), [("slack", 4000), ("discord", 2100), ("teams", 28_000)])
+@pytest.mark.parametrize("code", ["failing", "digest"])
+@pytest.mark.parametrize("length", [100, 250, 1200])
+def test_long_notice_fits_and_no_command_is_cut(service, limit, code, length):
+    notice = notice_about(*["&" * length] * 20, code=code, message="&" * 200)
+    notice["remedy"] = f"acknowledge them (redrive dead acknowledge --error {'x' * length} --tenant acme)"
+    notice["command"] += " --tenant acme"
+    text = "".join(map(str, render(service, notice).values()))
+    assert len(text) <= limit
+    assert CONSOLE in text
+    assert len(re.findall("redrive (?:why|dead)", text)) == text.count("--tenant acme")
+
+
+def test_digest_pages_nobody_and_lists_its_causes_elsewhere():
+    digest = notice_about("first cause", "second cause", code="digest", summary="2 are open", command="redrive status")
+    assert render("pagerduty", digest) is None
+    for service in ("slack", "discord", "teams"):
+        assert re.findall("(first|second) cause", str(render(service, digest))) == ["first", "second"]

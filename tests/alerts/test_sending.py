@@ -16,6 +16,7 @@ from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
 from redrive import WorkerSettings
 from redrive.alerts import duty, sending, store
+from redrive.alerts.details import NoticeSettings
 from redrive.config.alert_target import parse_alert_target
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hints import HintBuilder
@@ -220,7 +221,7 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
         return report(now, [])
 
     async def main():
-        duties = [duty.AlertDuty(app.ledger, app.alerts, app.random) for _ in range(3)]
+        duties = [duty.AlertDuty(app.ledger, app.alerts, app.random, NoticeSettings()) for _ in range(3)]
         for _ in range(60):
             for worker_duty in duties:
                 await worker_duty.run_once()

@@ -7,7 +7,7 @@ from tests.support.cli_rig import ok, run
 
 from redrive import Redrive
 from redrive.config.settings import load
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, InvalidInput
 
 URL = "http://127.0.0.1:9/s3cr3t"
 
@@ -26,6 +26,15 @@ def test_invalid_value_is_refused_without_being_quoted(value):
         Redrive(alerts=value)
     assert caught.value.param == "alerts"
     assert "s3cr3t" not in f"{caught.value} {caught.value.hint}"
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("public_url", "ops.example.com"), ("public_url", 5), ("alert_error_message", "no")]
+)
+def test_invalid_notice_setting_is_refused(name, value):
+    with pytest.raises(InvalidInput) as caught:
+        Redrive(**{name: value})
+    assert caught.value.param == name
 
 
 def test_slack_is_recognised_by_its_host_or_prefix():

@@ -59,6 +59,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "portal": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "portal_url": [(f"/{c}/", f"/{c}") for c in "abcde"],
     "alerts": [(c, c) for c in ("page", "b", "c", "d", "e")],
+    "alert_error_message": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "proxy": [(f"http://{c}:3128", Proxy(c, 3128)) for c in "abcde"],
     "proxy_by_name": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],

@@ -7,6 +7,7 @@ import uuid
 from contextlib import closing
 from typing import Final
 
+from redrive.alerts.details import console_url
 from redrive.alerts.notices import AlertNotice, opened_notice
 from redrive.alerts.sending import NoticeResponse, NoticeTransport, describe_outcome
 from redrive.config.alert_target import AlertWebhook
@@ -26,10 +27,11 @@ _TEST_CODE: Final = "test"
 _TEST_ADVICE: Final = "fix the receiver or the alerts setting, and test it with: redrive check --test-alert"
 
 
-async def send_test_notice(ledger: Ledger, target: JobHandler | AlertWebhook) -> NoticeResponse:
+async def send_test_notice(ledger: Ledger, target: JobHandler | AlertWebhook, public_url: str | None) -> NoticeResponse:
     """Send one notice from this process, as a worker would. Nothing is stored or retried."""
     now, notice_id = ledger.estimate(), uuid.uuid4()
     notice = _test_notice(f"test_{notice_id.hex}", ledger.environment, now)
+    notice["url"], notice["message"] = console_url(notice, public_url), None
     with closing(NoticeTransport(target)) as transport:
         return await transport.send(unstored_lease(now, notice_id.bytes, json.dumps(notice).encode()))
 

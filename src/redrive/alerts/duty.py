@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.alerts import store
+from redrive.alerts.details import NoticeSettings
 from redrive.alerts.sending import NoticeSender
 from redrive.config.alert_target import AlertWebhook
 from redrive.domain.handlers import ALERT
@@ -41,10 +42,12 @@ def survey_for_alerts(tx: Tx, now: int) -> HealthReport:
 class AlertDuty(Duty):
     """Opens and resolves alerts, and sends their notices to ``target``."""
 
-    def __init__(self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float]) -> None:
+    def __init__(
+        self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float], settings: NoticeSettings
+    ) -> None:
         super().__init__(DutyKind.ALERTS, _POLL_S)
         self._ledger = ledger
-        self._sender = NoticeSender(ledger, target, random)
+        self._sender = NoticeSender(ledger, target, random, settings)
         self._has_new_outcomes = False
 
     def on_outcomes(self) -> None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import html
 import re
 from collections.abc import Sequence
-from typing import Any, Final, Literal, TypedDict
+from typing import Any, Final, Literal, NotRequired, TypedDict
 
 from redrive.hints import current_hints
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
 
+DIGEST: Final = "digest"
 _AFTER_HANG: Final = "if ending the hang paused the work, it stays paused until you resume it; list the pauses"
 _NO_REMEDY: Final = "none is needed"
 _MUTED: Final = " [too many notices: until {}, only status and the console show new incidents]"
@@ -20,6 +21,9 @@ _OUTCOMES: Final = {
     "recovered": "recovered",
 }
 _MAX_LISTED: Final = 5
+_MAX_SLACK_TEXT: Final = 4000
+"""Slack splits a longer message, which would break its code blocks."""
+_MAX_SLACK_SUMMARY: Final = 700
 _REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
 
 
@@ -41,6 +45,9 @@ class AlertNotice(TypedDict):
     command: str
     blockers: list[dict[str, Any]]
     muted_until: str | None
+    url: NotRequired[str | None]
+    """Like ``message``, this is added when the notice is sent."""
+    message: NotRequired[str | None]
 
 
 def opened_notice(
@@ -61,7 +68,7 @@ def opened_notice(
         waiting=sum(blocker.waiting.count for blocker in blockers),
         since_at=format_iso(min(blocker.since_at for blocker in blockers)),
         remedy=hints.apply(first.remedy) + (f" ({hints.password_note})" if hints.password_note else ""),
-        command=hints.apply(_command(blockers)),
+        command=hints.apply(first.command or "redrive status"),
         blockers=[
             {**blocker.as_dict(), "command": blocker.command and hints.apply(blocker.command)}
             for blocker in blockers[:_MAX_LISTED]
@@ -74,13 +81,6 @@ def muting_notice(notice: AlertNotice, until: int) -> AlertNotice:
     """Add the warning that this is the last notice for a while, so that the silence is not taken for good news."""
     muted_until = format_iso(until)
     return {**notice, "summary": notice["summary"] + _MUTED.format(muted_until), "muted_until": muted_until}
-
-
-def _command(blockers: Sequence[WorkBlocker]) -> str:
-    """Return one recovery for several failing destinations, or else the first blocker's command."""
-    if sum((blocker.code, blocker.scope) == (BlockerCode.FAILING, "destination") for blocker in blockers) > 1:
-        return "redrive recover --handler webhook"
-    return blockers[0].command or "redrive status"
 
 
 def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, is_confirmed: bool) -> AlertNotice:
@@ -102,30 +102,48 @@ def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, i
     }
 
 
+def shorten(text: str, limit: int) -> str:
+    """Cut a text to ``limit`` characters, and mark the cut."""
+    return text if len(text) <= limit else text[: limit - 1] + "…"
+
+
 def slack_message(notice: AlertNotice) -> dict[str, str]:
-    """Convert a notice to the body of a Slack incoming webhook."""
+    """Convert a notice to the body of a Slack incoming webhook. Only the summary is ever cut, never a command."""
     status = "updated" if notice["status"] == "opened" and notice.get("update") else notice["status"]
     title = f"*redrive alert {status}* in {notice['environment']} ({notice['id']})"
+    lines: list[str] = []
+    others = [blocker["summary"] for blocker in notice["blockers"][1:]]
+    parts = [f"<{_escape(url)}|Open in the console>"] if (url := notice.get("url")) else []
     if notice["status"] == "resolved":
-        parts = [title, _code_block(notice["summary"])]
         if notice["remedy"] == _AFTER_HANG:
-            parts += [f"{_AFTER_HANG.capitalize()}:", _code_block(notice["command"])]
+            parts.append(f"{_AFTER_HANG.capitalize()}:\n{_code_block(notice['command'])}")
         if not notice["confirmed"]:
             parts.append("The incident is no longer seen, but the backlog is too large to examine completely.")
+    elif notice["code"] == DIGEST:
+        title = f"*redrive daily digest* for {notice['environment']}"
+        lines += [f"- {blocker['summary']}" for blocker in notice["blockers"]]
+        parts.append(f"See all of them:\n{_code_block(notice['command'])}")
     else:
-        others = [f"Also: {blocker['summary']}" for blocker in notice["blockers"][1:]]
-        parts = [
-            title,
-            _code_block("\n".join([notice["summary"], f"Remedy: {notice['remedy']}", *others])),
-            f"Deliveries affected: {notice['waiting']:,}. Since {notice['since_at']}. Run:",
-            _code_block(notice["command"]),
-        ]
-    return {"text": "\n".join(parts)}
+        lines += [f"Message: {message}"] if (message := notice.get("message")) else []
+        lines += [f"Remedy: {notice['remedy']}", *(f"Also: {summary}" for summary in others)]
+        facts = f"Deliveries affected: {notice['waiting']:,}. Since {notice['since_at']}."
+        parts.append(f"{facts} Run{' for the first incident' if others else ''}:\n{_code_block(notice['command'])}")
+    parts = [part for part in parts if len(part) <= _MAX_SLACK_TEXT // 3]
+    details = shorten(_escape(notice["summary"]), _MAX_SLACK_SUMMARY)
+    room = _MAX_SLACK_TEXT - len("\n".join([title, _code_block(""), *parts]))
+    for line in map(_escape, lines):
+        if len(details) + len(line) < room:
+            details += f"\n{line}"
+    return {"text": "\n".join([title, f"```\n{details}\n```", *parts])}
 
 
 def _code_block(text: str) -> str:
-    """Quote text so that it cannot mention users, add links or end the block.
+    return f"```\n{_escape(text)}\n```"
+
+
+def _escape(text: str) -> str:
+    """Escape text so that it cannot mention users, disguise a link or end a code block.
 
     Two single quotes separate backticks without changing the value of a shell-quoted argument.
     """
-    return "```\n" + _REPEATED_BACKTICK.sub("`''", html.escape(text, quote=False)) + "\n```"
+    return _REPEATED_BACKTICK.sub("`''", html.escape(text, quote=False))

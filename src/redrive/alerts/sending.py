@@ -8,17 +8,20 @@ import json
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from redrive.alerts.notices import slack_message
+from redrive.alerts.details import NoticeSettings, console_url, find_example, read_message
+from redrive.alerts.notices import AlertNotice, slack_message
 from redrive.alerts.store import lease_notices
 from redrive.config.alert_target import AlertWebhook
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
-from redrive.domain.envelope import Decoders
+from redrive.domain.envelope import Decoders, payload_hash
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
+from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.alert_leases import LEASE_HOLDER
 from redrive.process.threads import to_daemon_thread
@@ -84,8 +87,11 @@ class NoticeTransport:
 class NoticeSender:
     """Runs the notices' jobs and records their outcomes. ``random`` returns a float in [0, 1) for retry jitter."""
 
-    def __init__(self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float]) -> None:
+    def __init__(
+        self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float], settings: NoticeSettings
+    ) -> None:
         self._ledger = ledger
+        self._settings = settings
         self._transport = NoticeTransport(target)
         self._random = random
 
@@ -100,7 +106,7 @@ class NoticeSender:
 
     async def _attempt(self, lease: Lease) -> bool:
         started_at = time.monotonic()
-        outcome, _, hint = await self._transport.send(lease) if lease.payload else NoticeResponse(_SUPERSEDED)
+        outcome, _, hint = await self._send(lease) if lease.payload else NoticeResponse(_SUPERSEDED)
         if outcome.kind not in SUCCESS:
             cause = describe_outcome(outcome.category.value, outcome.status) + (f"; {hint}" if hint else "")
             _log.warning("%s: could not send an alert notice: %s", to_text("dlv", lease.delivery_id), cause)
@@ -111,6 +117,17 @@ class NoticeSender:
             while await self._ledger.close_attempts(LEASE_HOLDER, [completion]) == [CompletionStatus.LATER]:
                 pass  # the ledger has already waited for the row's lock
         return outcome.kind in SUCCESS
+
+    async def _send(self, lease: Lease) -> NoticeResponse:
+        notice: AlertNotice = json.loads(lease.payload)
+        notice["url"], notice["message"] = console_url(notice, self._settings.public_url), None
+        if self._settings.includes_message and (example := find_example(notice)):
+            with suppress(LedgerError):  # the notice matters more than its message
+                notice["message"] = await to_daemon_thread(self._ledger.read_sync, lambda tx: read_message(tx, example))
+        payload = json.dumps(notice).encode()
+        return await self._transport.send(
+            lease._replace(payload=payload, payload_hash=payload_hash(lease.content_type, payload))
+        )
 
 
 class _FixedLease(LeaseGuard):

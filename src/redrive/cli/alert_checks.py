@@ -36,7 +36,7 @@ def send_test_alert(session: CliSession) -> int:
     if app.alerts is None:
         raise ConfigError("alerts is not set", param="alerts", hint="set alerts in redrive.toml, or REDRIVE_ALERTS")
     target = alert_receiver(app, app.alerts)
-    outcome, body, hint = asyncio.run(send_test_notice(app.ledger, target))
+    outcome, body, hint = asyncio.run(send_test_notice(app.ledger, target, app.public_url))
     if isinstance(target, AlertWebhook):
         receiver, response = str(target), target.redact(body.decode(errors="replace"))[:_MAX_RESPONSE_CHARS]
     else:

@@ -174,10 +174,11 @@ class CliSession:
             app.mechanism = settings.mechanism
         elif app.mechanism != settings.mechanism:
             self._settings = settings.with_value("mechanism", app.mechanism, f"app {settings.app}")
-        if settings.is_set("alerts"):
-            app.alerts = settings.alerts
-        elif app.alerts is not None:
-            self._settings = self.settings.with_value("alerts", app.alerts, f"app {settings.app}")
+        for name in ("alerts", "alert_error_message", "public_url"):
+            if settings.is_set(name):
+                setattr(app, name, getattr(settings, name))
+            elif value := getattr(app, name):
+                self._settings = self.settings.with_value(name, value, f"app {settings.app}")
         app.path = "cli"
         app.producer = f"cli:{settings.actor}"[:200]
         self._app = app

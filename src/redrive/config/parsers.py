@@ -235,6 +235,14 @@ def _parse_public_url(raw: Any, name: str) -> str:
     return origin.removesuffix(":443" if origin.startswith("https:") else ":80") + match["prefix"]
 
 
+def check_public_url(url: object) -> str:
+    """Normalize the ``public_url`` of an application, or raise :class:`InvalidInput`."""
+    try:
+        return _parse_public_url(url, "public_url")
+    except InvalidSetting as exc:
+        raise InvalidInput(f"public_url must be {exc}", param="public_url") from None
+
+
 def _parse_proxies(raw: Any, name: str) -> tuple[str, ...]:
     try:
         return tuple(str(ip_network(item)) for item in _strings(raw, name))

@@ -250,7 +250,7 @@ class Settings:
     public_url: str | None = setting(
         None,
         types.PUBLIC_URL,
-        "URL or path prefix at which a reverse proxy serves the console and API, such as ``/redrive``.",
+        "URL or path prefix at which users reach the console and API, such as ``/redrive``. Alerts link to a full URL.",
     )
     trusted_proxies: tuple[str, ...] | None = setting(
         None,
@@ -338,6 +338,11 @@ class Settings:
         "Where workers report incidents: a handler's name, a webhook or Slack URL, or ``env:NAME`` with the URL.",
         default_text="no alerts",
         secret=True,
+    )
+    alert_error_message: bool = setting(
+        False,
+        types.BOOLEAN,
+        "Add an example's stored exception message to alerts about failures, and so send it to their receiver.",
     )
     store_error_message: bool = setting(
         False,

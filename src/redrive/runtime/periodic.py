@@ -153,9 +153,11 @@ def alert_standby(app: Application) -> Callable[[], None]:
 def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
     if app.alerts is None or app.is_sandboxed:
         return None
+    from redrive.alerts.details import NoticeSettings
     from redrive.alerts.duty import AlertDuty
 
-    return partial(AlertDuty, app.ledger, alert_receiver(app, app.alerts), app.random)
+    settings = NoticeSettings(app.public_url, app.alert_error_message)
+    return partial(AlertDuty, app.ledger, alert_receiver(app, app.alerts), app.random, settings)
 
 
 def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | AlertWebhook:

@@ -197,10 +197,12 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
         )
     option = queue.recovery_option or (RecoveryOption.INCLUDE_RETRYABLE if runs_user_code(head.handler) else "")
     command = f"redrive recover {head.delivery}{option} --reason fixed"
+    action = "recover it"
     if is_disabled:
+        action = f"enable destination {head.destination_name}, recovering all of its failed deliveries"
         command = f"redrive recover --destination {head.destination}{queue.recovery_option} --resume --reason fixed"
     check = ", check that a second run is safe" if option is RecoveryOption.ALLOW_IN_DOUBT else ""
-    return Wording(summary, f"cancel the dead letter, or fix its cause{check} and recover it", command)
+    return Wording(summary, f"cancel the dead letter, or fix its cause{check} and {action}", command)
 
 
 def awaits_replay(subject: str, replay: RedriveView) -> Wording:

@@ -1,0 +1,167 @@
+"""A notice links to the page on which to act, selects only what it names, and quotes a message only if allowed."""
+
+import json
+import re
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from starlette.applications import Starlette
+from starlette.routing import Mount
+from starlette.testclient import TestClient
+from tests.alerts.rig import SECRET_PATH, blocker, received, stop_sequence, survey_after
+from tests.support.cli_rig import ok, receiver
+from tests.support.console_forms import form, link, press
+from tests.support.fleet_support import execute
+
+from redrive import DestinationSettings, Permanent, Redrive
+from redrive.alerts import duty, store
+from redrive.alerts.details import console_url
+from redrive.alerts.notices import opened_notice, resolved_notice
+from redrive.console import Console
+from redrive.domain.actor import Role
+from redrive.testing import Clock
+
+pytestmark = pytest.mark.slow
+sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+ORIGIN = "https://ops.example.com"
+TENANT = "Müller & Söhne #1/+?%20 'x'"
+MESSAGE = "card declined for\nada@example.com " + "and so on " * 40
+
+
+@pytest.fixture
+def clock():
+    return Clock()
+
+
+@pytest.fixture
+def notices():
+    return []
+
+
+@pytest.fixture
+def app(url, clock, notices):
+    with Redrive(url, clock=clock, alerts="page", secret_keys="k" * 32, public_url=f"{ORIGIN}/") as app:
+        app.handler("page")(lambda context, notice: notices.append(notice))
+
+        @app.handler("job", store_error_message=True, idempotent=True)
+        def job(context, payload):
+            if payload != "ok":
+                raise Permanent(MESSAGE)
+
+        app.init()
+        yield app
+
+
+def kill_job(app, tenant="acme", key=0):
+    delivery_id = app.enqueue("job", key=key, tenant=tenant).delivery_id
+    app.run(burst=True)
+    return delivery_id
+
+
+def open_signed_out(app, url, prefix=""):
+    """Follow a link to a console at ``prefix``, mistype the token, sign in, and return the browser and the page."""
+    site = Starlette(routes=[Mount(prefix, Console(app, read_config=False))])
+    browser = TestClient(site, base_url=ORIGIN, headers={"origin": ORIGIN})
+    action, fields = form(browser.get(url).text, "Sign in")
+    action, fields = form(browser.post(action, data=fields | {"token": "mistyped"}).text, "Sign in")
+    token, _ = app.tokens.create("ada", Role.OPERATOR)
+    response = browser.post(action, data=fields | {"token": token})
+    assert (response.status_code, str(response.url)) == (200, url)
+    return browser, response.text
+
+
+@sqlite_only
+@pytest.mark.parametrize("prefix", ["", "/admin/redrive"])
+def test_link_survives_signing_in_and_recovers_only_the_reported_dead_letters(app, clock, notices, prefix):
+    app.public_url = ORIGIN + prefix
+    reported = kill_job(app, TENANT)
+    survey_after(app, clock, 40, 40)
+    [notice] = notices
+    other = kill_job(app, "globex")
+    browser, page = open_signed_out(app, notice["url"], prefix)
+    assert (reported in page, other in page, 'value="acknowledge"' in page) == (True, False, True)
+    press(browser, browser.get(link(page, "Recover")).text, "Recover", reason="fixed")
+    assert [replay.selected for replay in app.plans.list()] == [1]
+
+
+@sqlite_only
+def test_every_kind_of_incident_links_to_a_page_of_the_console(app):
+    stop_sequence(app)
+    dead = kill_job(app)
+    destination = app.destinations.add("crm", DestinationSettings("https://crm.example/hook")).destination_id
+    incidents = {
+        "/workers": blocker("", "no_worker", "all"),
+        "/handlers/job": blocker("job", "hanging"),
+        "/failures?handler=job&tenant=acme": blocker("job", "failing", tenant="acme"),
+        "/failures?tenant=acme": blocker("acme", "not_starting", "tenant", "acme"),
+        "/failures": blocker("", "dead_letters", "all"),
+        f"/destinations/{destination}": blocker(destination, "breaker_open", "destination"),
+        f"/deliveries/{dead}": replace(blocker("order", "sequence_stopped", "sequence"), delivery=dead),
+        "/redrives": blocker("order", "sequence_stopped", "sequence"),
+        "/deliveries?state=held&handler=job": blocker("job", "held", "destination"),
+        "/sweeps": blocker("logs", "rows_remain", "policy"),
+    }
+    pages = {path: opened_notice("alr_1", [incident], "test", 0) for path, incident in incidents.items()}
+    pages["/pauses"] = resolved_notice(pages["/handlers/job"], 0, [], is_confirmed=True)
+    pages["/"] = resolved_notice(pages["/workers"], 0, [], is_confirmed=True)
+    browser, _ = open_signed_out(app, f"{ORIGIN}/help")
+    for path, notice in pages.items():
+        assert console_url(notice, ORIGIN) == ORIGIN + path
+        assert browser.get(ORIGIN + path).status_code == 200, path
+        assert console_url(notice, None) is console_url(notice, "/redrive") is None
+
+
+def test_incomplete_sweep_links_to_its_own_page():
+    incident = replace(blocker("logs", "rows_remain", "policy"), command="redrive show swp_1")
+    assert console_url(opened_notice("alr_1", [incident], "test", 0), ORIGIN) == f"{ORIGIN}/sweeps/swp_1"
+
+
+def test_command_for_several_destinations_selects_only_the_one_in_the_summary():
+    incidents = [
+        replace(blocker(name, "failing", "destination"), command=f"redrive recover --destination {name}")
+        for name in ("crm", "erp")
+    ]
+    notice = opened_notice("alr_1", incidents, "test", 0)
+    assert shlex.split(notice["command"])[-2:] == ["--destination", notice["summary"].split()[0]]
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_message_is_sent_only_if_allowed_and_is_never_copied(app, clock, notices, is_allowed):
+    app.alert_error_message = is_allowed
+    kill_job(app)
+    survey_after(app, clock, 40, 40)
+    [notice] = notices
+    message = notice.pop("message")
+    if is_allowed:
+        assert (len(message), message[:25], message[-1]) == (200, "card declined for *** and", "…")
+    else:
+        assert message is None
+    stored = execute(app.url, "SELECT * FROM {s}alert_group")
+    assert "declined" not in f"{notice} {stored}"
+
+
+@sqlite_only
+def test_unsent_notice_reveals_nothing_about_an_erased_tenant(app, clock, notices):
+    app.alert_error_message = True
+    kill_job(app)
+    for _ in range(2):
+        clock.advance(40)
+        store.record_survey(app.ledger, duty.survey_for_alerts)
+    app.erase_tenant("acme", reason="account closed")
+    survey_after(app, clock, 40)
+    assert (notices[0]["status"], notices[0]["url"]) == ("opened", f"{ORIGIN}/failures")
+    assert not re.search("acme|declined", json.dumps(notices))
+
+
+def test_commands_take_the_settings_from_the_file_before_the_application(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("linked_app.py").write_text(f"import redrive\napp = redrive.Redrive(public_url='{ORIGIN}/app')")
+    with receiver() as hooks:
+        for line in ("", f'public_url = "{ORIGIN}/file"', 'public_url = "/relative"'):
+            Path("redrive.toml").write_text(f'app = "linked_app:app"\nalerts = "{hooks.url(SECRET_PATH)}"\n{line}')
+            ok("init")
+            ok("check", "--test-alert")
+        urls = [notice["url"] for notice in received(hooks)]
+    assert urls == [f"{ORIGIN}/app/failures", f"{ORIGIN}/file/failures", None]
