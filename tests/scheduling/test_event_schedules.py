@@ -32,10 +32,6 @@ def test_configured_schedule_calls_only_its_destination_and_does_not_overlap(saa
             app.run(burst=True)
         skipped, run = app.schedules.history("report")
         assert not app.schedules.history("broken", decision="run")
-        assert stuck_schedules(app) == []  # no worker is running
-        table = "worker" if saas.url.startswith("sqlite") else "redrive.worker"
-        revive_newest = f"UPDATE {table} SET stopped_at = NULL WHERE worker = (SELECT max(worker) FROM {table})"
-        app.ledger.transact_sync(lambda tx, now: tx.run(revive_newest))
         assert stuck_schedules(app) == [(None, "broken")]
     errors = [record for record in caplog.records if "schedule broken" in record.getMessage()]
     assert {("missing" in record.getMessage(), record.exc_info) for record in errors} == {(True, None)}

@@ -42,6 +42,7 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.UNSERVED,
     BlockerCode.SEQUENCE_STOPPED,
     BlockerCode.SECRETS_EXPIRED,
+    BlockerCode.SCHEDULE_STUCK,
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
     BlockerCode.SERVICES_DIFFER,

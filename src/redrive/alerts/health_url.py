@@ -39,6 +39,7 @@ _STOPPED_CODES: Final = frozenset(
         BlockerCode.UNSERVED,
         BlockerCode.UNREACHABLE,
         BlockerCode.NOT_STARTING,
+        BlockerCode.SCHEDULE_STUCK,
         BlockerCode.CONCURRENCY,
     }
 )
@@ -91,8 +92,8 @@ def _read_status(tx: Tx, now: int) -> HealthStatus:
         blocker.code
         for blocker in survey_health(tx, now, incidents_only=True, ignored_handlers=(ALERT,)).blockers
         if blocker.tenant is None
-        and blocker.scope in ("all", "handler", "pool")
-        and (blocker.waiting.count or blocker.code is BlockerCode.NO_WORKER)
+        and blocker.scope in ("all", "handler", "pool", "schedule")
+        and (blocker.waiting.count or blocker.code in (BlockerCode.NO_WORKER, BlockerCode.SCHEDULE_STUCK))
         and blocker.since_at <= now - _GRACE_US
     }
     if BlockerCode.NO_WORKER in codes:

@@ -26,7 +26,7 @@ class BlockerCode(enum.StrEnum):
     NOT_STARTING = "not_starting"
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
-    """A schedule cannot publish its event, usually because no subscribed destination has the configured name."""
+    """An unpaused schedule is overdue, or cannot enqueue its run."""
     UNSENT = "unsent"
     """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
     SERVICES_DIFFER = "services_differ"

@@ -11,7 +11,6 @@ from redrive.domain.failure_cause import FailureCause
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
-from redrive.domain.schedule import MAX_START_DELAY
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import (
@@ -38,7 +37,7 @@ from redrive.insight.health.causes import (
     sole_tenant,
 )
 from redrive.insight.health.dead_work import add_dead_letters
-from redrive.insight.health.progress import STALLED_US
+from redrive.insight.health.overdue_schedules import find_overdue_schedules
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.insight.health.remaining_rows import find_remaining_rows
@@ -52,8 +51,7 @@ from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import failing_work, schedules, tenant_schedules
-from redrive.ledger.tables.tenant_schedules import StuckSchedule
+from redrive.ledger.tables import failing_work
 from redrive.ledger.tx import Tx
 
 MAX_BLOCKERS: Final = 1_000
@@ -103,8 +101,8 @@ def survey_health(
             survey.add_slowed_tenants()
         survey.add_background_work()
         sources = unsent.find_sources(tx, now)
-        if sources.has_event_schedules:
-            survey.add_stuck_schedules()
+        if sources.has_schedules:
+            survey.add_overdue_schedules()
         if sources.has_unsent_events:
             survey.add_unsent_events()
         if sources.has_unsent_jobs:
@@ -327,18 +325,9 @@ class _Survey:
         if due is not None and due.at < self._now - OVERDUE_US:
             self.blockers.add(self._finder.without_workers(due.at), NONE)
 
-    def add_stuck_schedules(self) -> None:
-        """Add the schedules that cannot publish their events, and so leave no delivery to find."""
-        stuck = tenant_schedules.list_stuck(self._tx, self._now, self._tenant, ALL_ROWS)
-        for state in schedules.list_schedules(self._tx, self._now) if self._tenant is None else ():
-            can_run = state.live and not state.busy and state.paused_at is None
-            if state.handler == WEBHOOK and can_run and state.next_at < self._now - MAX_START_DELAY:
-                stuck.append(StuckSchedule(tenant=None, name=state.name, due_at=state.next_at, error=None))
-        for schedule in stuck:
-            scope = CauseScope("schedule", schedule.name, schedule.tenant)
-            describe = partial(wording.stuck_schedule, schedule)
-            severity = INCIDENT if self._now - schedule.due_at >= STALLED_US else WARNING
-            self.blockers.add(Cause(BlockerCode.SCHEDULE_STUCK, severity, scope, schedule.due_at, describe), NONE)
+    def add_overdue_schedules(self) -> None:
+        for cause, previous_run in find_overdue_schedules(self._tx, self._now, self._tenant):
+            self.blockers.add(cause, NONE, previous_run)
 
     def add_unsent_events(self) -> None:
         """Add the destinations that events named in vain. A removal or a customer's subscriptions are deliberate."""

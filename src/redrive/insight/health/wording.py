@@ -29,7 +29,6 @@ from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.stats.unsent import UnsentEvents, UnsentJobs
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.tables.tenant_schedules import StuckSchedule
 from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.times import format_iso, format_utc
 from redrive.ledger.tx import Tx
@@ -315,15 +314,6 @@ def unsent_jobs(jobs: UnsentJobs) -> Wording:
         f"{jobs.event_type} events without a destination were not sent, because the type has been used only for jobs",
         "publish them to an internal destination with new event IDs; only if they are for customers, "
         f"run {release_command(jobs.event_type)}",
-    )
-
-
-def stuck_schedule(schedule: StuckSchedule) -> Wording:
-    owner = "" if schedule.tenant is None else of_tenant(schedule.tenant)
-    return Wording(
-        f"schedule {schedule.name}{owner} cannot publish its event: {schedule.error or 'workers log the reason'}",
-        "check that its destination exists and subscribes to the event type",
-        f"redrive destination list{tenant_option(schedule.tenant)}",
     )
 
 

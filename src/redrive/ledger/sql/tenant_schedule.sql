@@ -59,12 +59,6 @@ WHERE s.handler = $1::text AND s.check_at <= $2::bigint
   AND s.revision = (SELECT v.revision FROM {schema}.tenant_schedule v WHERE v.tenant = s.tenant AND v.name = s.name)
 ORDER BY s.check_at LIMIT $3::bigint FOR UPDATE OF s SKIP LOCKED
 
--- name: tenant_schedule_stuck
--- Schedules that failed to enqueue a run. $1 handler $2 latest check time $3 tenant, or null for all $4 limit
-SELECT tenant, name, next_at, error FROM {schema}.tenant_schedule
-WHERE handler = $1::text AND check_at <= $2::bigint AND error IS NOT NULL AND tenant = coalesce($3::text, tenant)
-ORDER BY check_at LIMIT $4::bigint
-
 -- name: tenant_schedule_postpone
 -- Set the next check time, unless the schedule has changed. $1 tenant $2 name $3 revision $4 check time $5 error
 UPDATE {schema}.tenant_schedule SET check_at = $4::bigint, error = $5::text

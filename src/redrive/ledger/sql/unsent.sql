@@ -1,10 +1,9 @@
 -- Events that have no delivery, and that therefore no scan of the backlog finds.
 
 -- name: unsent_possible
--- Whether any schedule publishes events, whether any event since a time named a destination in vain, and whether any
+-- Whether there is any schedule, whether any event since a time named a destination in vain, and whether any
 -- of a type that jobs use had no recipient. $1 that time
-SELECT (SELECT min(handler) FROM {schema}.tenant_schedule WHERE handler = 'webhook') IS NOT NULL
-         OR EXISTS (SELECT 1 FROM {schema}.job_schedule WHERE handler = 'webhook'),
+SELECT (SELECT min(handler) FROM {schema}.tenant_schedule) IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.job_schedule),
        coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint,
        EXISTS (SELECT 1 FROM {schema}.event_type_use u
                WHERE u.is_job = 1 AND (SELECT max(e.accepted_at) FROM {schema}.event e

@@ -42,9 +42,9 @@ class UnsentJobs(NamedTuple):
 
 
 class UnsentSources(NamedTuple):
-    """The possible sources of events without a delivery."""
+    """The possible sources of work without a delivery."""
 
-    has_event_schedules: bool
+    has_schedules: bool
     has_unsent_events: bool
     has_unsent_jobs: bool
 

@@ -106,21 +106,6 @@ def check_times(tx: Tx) -> dict[str, int | None]:
     return dict(tx.rows(sql("tenant_schedule_handlers")))
 
 
-class StuckSchedule(NamedTuple):
-    """A schedule whose due event is not published. A declared schedule stores neither its tenant nor its error."""
-
-    tenant: str | None
-    name: str
-    due_at: int
-    error: str | None
-
-
-def list_stuck(tx: Tx, now: int, tenant: str | None, limit: int) -> list[StuckSchedule]:
-    """Return the schedules of one tenant, or of all, that cannot publish their events."""
-    rows = tx.rows(sql("tenant_schedule_stuck"), (WEBHOOK, now + 2 * MAX_RETRY_US, tenant, limit))
-    return list(map(StuckSchedule._make, rows))
-
-
 def next_wakeup_at(tx: Tx, handlers: Container[str] | None = None) -> int | None:
     """Return when a worker is next needed for the schedules of ``handlers``, for starting workers on demand.
 
