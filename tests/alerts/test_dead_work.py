@@ -29,6 +29,7 @@ from redrive.worker.lanes import Lanes
 pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-dead-work")]
 sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 DIED, SETTLED = ("opened", "dead_letters"), ("resolved", "dead_letters")
+DIGEST = ("opened", "digest")
 
 
 class Shop:
@@ -191,18 +192,19 @@ def test_death_right_after_an_acknowledgement_is_reported(shop):
         assert shop.news("4m") == [DIED]
 
 
-def test_customers_endpoints_share_a_digest_that_hides_no_other_destination(shop):
+def test_dead_letters_at_endpoints_wait_for_the_digest_and_hide_no_other_destination(shop):
     for tenant in ("acme", "hooli", "globex"):
         shop.app.endpoints(tenant).create("https://customer.example/hook")
     shop.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
     shop.answer_webhooks(REFUSED, "acme", "hooli")
-    assert shop.news() == [DIED]
+    assert shop.news() == []
     shop.answer_webhooks(REFUSED, "globex", "default")
-    assert (shop.news("10m"), shop.news("45m")) == ([DIED], [DIED])
-    assert [(notice["update"], notice["waiting"]) for notice in shop.notices] == [(0, 2), (0, 1), (1, 3)]
+    assert (shop.news(), shop.news("12h"), shop.news("23h"), shop.news("1h")) == ([DIED], [DIGEST], [], [DIGEST])
+    alert, first, second = shop.notices
+    assert (first.keys(), first["id"] == second["id"]) == (alert.keys(), False)
+    assert [blocker["waiting"]["count"] for blocker in second["blockers"]] in ([3, 1], [1, 3])
     shop.acknowledge()
-    assert shop.news() == [SETTLED] * 2
-    assert all("were acknowledged" in notice["summary"] for notice in shop.notices[-2:])
+    assert (shop.news(), shop.news("3d")) == ([SETTLED], [])
 
 
 @sqlite_only
@@ -254,12 +256,11 @@ def test_acknowledged_dead_letters_leave_status_and_the_next_alerts_command(shop
 
 
 @sqlite_only
-@pytest.mark.parametrize(("max_attempts", "code"), [(1, "dead_letters"), (2, "failing")])
-def test_notice_names_the_only_tenant_until_the_failure_spreads(shop, max_attempts, code):
+def test_notice_names_the_only_tenant_until_the_failure_spreads(shop):
     shop.error = KeyError
     for tenant in ("acme", "hooli"):
-        shop.run(5, tenant=tenant, max_attempts=max_attempts, base="1h", cap="1h")
-        assert shop.news() == [("opened", code)]
+        shop.run(5, tenant=tenant, max_attempts=2, base="1h", cap="1h")
+        assert shop.news() == [("opened", "failing")]
     narrow, wide = shop.notices
     assert "tenant acme" in narrow["summary"]
     assert "--tenant acme" in narrow["command"]

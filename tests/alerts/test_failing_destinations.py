@@ -63,6 +63,6 @@ def test_failing_endpoint_does_not_hide_the_outage_of_the_teams_own_destinations
         traffic.app.endpoints(tenant).create("https://customer.example/hook")
     for tenant in ("globex", "initech"):
         traffic.app.destinations.add("jobs", DestinationSettings("https://jobs.example/run"), tenant=tenant)
-    assert fail("acme") == [{"acme"}]
+    assert fail("acme") == []
     assert fail("globex", "initech") == [{"globex", "initech"}]
-    assert fail("hooli") == [], "endpoints share one alert"
+    assert fail("hooli") == []

@@ -1,12 +1,12 @@
 """When alerts open and resolve, given a series of health reports."""
 
-import random
+import json
 from dataclasses import replace
 
 import pytest
 from tests.alerts.rig import blocker, report
 
-from redrive.alerts.conditions import find_conditions
+from redrive.alerts.conditions import Condition, find_conditions
 from redrive.alerts.harm import Example, scope_id
 from redrive.alerts.tracking import AlertTracker
 from redrive.domain.units import DAY, SECOND
@@ -28,7 +28,7 @@ class Timeline:
             self.now += step * SECOND
             tracker, unsent = AlertTracker.from_json(self.state), self.latest if self.is_receiver_down else ()
             incidents = find_conditions(report(self.now, blockers), tracker.conditions, endpoint_ids, endpoint_ids)
-            tracker.observe(incidents, self.examples, self.now, complete=complete)
+            tracker.observe(incidents, self.examples, self.now, complete=complete, with_surges=True)
             tracker.end(self.examples, [], self.now, complete=complete)
             notices += tracker.due_notices(incidents, self.latest, unsent, "production", self.now, lambda alert: [])
             self.latest |= {notice["id"]: notice for notice in notices}
@@ -68,38 +68,20 @@ def test_brief_incidents_and_warnings_raise_nothing(timeline):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("code", ["failing", "secrets_expired"])
-def test_ten_thousand_endpoints_give_one_alert_and_a_small_state(timeline, code):
-    [opened] = timeline.run(120, endpoints(range(10_000), code))
+def test_ten_thousand_incidents_give_one_alert_and_a_small_state(timeline):
+    [opened] = timeline.run(120, endpoints(range(10_000), "secrets_expired"))
     assert (opened["count"], opened["waiting"], len(opened["blockers"])) == (10_000, 70_000, 5)
     assert len(timeline.state) < 5000
+    assert timeline.run(120, endpoints(range(500), "secrets_expired")) == []
     assert [notice["status"] for notice in timeline.run(600)] == ["resolved"]
 
 
-@pytest.mark.slow
-def test_slowly_spreading_outage_gives_a_handful_of_alerts(timeline):
-    failing, counts = endpoints(range(10_000)), [2**power for power in range(15)]
-    notices = [notice for count in (*counts, *reversed(counts)) for notice in timeline.run(60, failing[:count])]
-    assert [notice["status"] for notice in notices + timeline.run(3600, step=60)] == ["opened"] * 5 + ["resolved"] * 5
-
-
-@pytest.mark.slow
-def test_churn_of_customer_endpoints_neither_spams_nor_delays_other_incidents(timeline):
-    rng, notices = random.Random(1), []
-    for _ in range(144):  # one day
-        notices += timeline.run(600, endpoints(rng.sample(range(10_000), rng.randrange(4))), step=150)
-    current = endpoints(range(3))
-    assert len(notices + timeline.run(60, current)) <= 7
-    for new in (
-        blocker("mail"),
-        blocker("export"),
-        blocker("invoice", "failing"),
-        blocker("report", "failing"),
-        blocker("crm", "failing", "destination", "default"),
-    ):
+def test_single_endpoints_and_their_dead_letters_raise_nothing(timeline):
+    current = [*endpoints(range(30)), blocker("", "dead_letters", "all")]
+    assert timeline.run(600, current) == []
+    for new in (blocker("mail"), blocker("invoice", "failing"), blocker("crm", "failing", "destination", "default")):
         current.append(new)
         assert [notice["summary"] for notice in timeline.run(40, current)] == [new.summary]
-    assert [notice["count"] for notice in timeline.run(40, current + endpoints(range(3, 3000)))] == [3000]
 
 
 def test_outage_of_many_tenants_destinations_does_not_hide_the_default_tenants(timeline):
@@ -151,14 +133,42 @@ def test_further_causes_of_one_harm_send_nothing_but_later_harm_does(timeline):
     assert [notice["code"] for notice in timeline.run(60, [stages[-1], hang])] == ["hanging"]
 
 
-def test_growth_and_age_of_dead_work_cause_a_few_reminders(timeline):
+def test_cause_is_announced_once_however_it_grows_and_ages(timeline):
     notices = []
-    for count in range(1, 145):  # twelve hours
+    for count in range(1, 25):
         timeline.examples["dlv_1"] = Example([], died_at=timeline.now, is_unsettled=True)
         dead = replace(blocker("mail", "dead_letters"), waiting=Count(count), delivery="dlv_1")
-        notices += timeline.run(300, [dead], step=300)
-    assert [notice["update"] for notice in notices] == [0, 1, 2, 3]
-    assert [notice["waiting"] for notice in timeline.run(30 * 86_400, [dead], step=21_600)] == [144] * 3
+        notices += timeline.run(7200, [dead], step=3600)
+    assert len(notices + timeline.run(30 * 86_400, [dead], step=86_400)) == 1
+
+
+def test_alerts_of_0_9_0_continue_without_a_notice(timeline):
+    current = [*endpoints(range(3)), blocker("", "dead_letters", "all"), blocker("mail", "dead_letters")]
+    keys = "customer destinations/any", "dead_letters all/blk_dead_letters_", "dead_letters own/blk_with_a_line"
+    stored = {"first_seen_at": DAY, "since_at": SECOND, "last_died_at": DAY, "resolve_after_us": 30 * SECOND}
+    stored |= {"scopes": [scope_id("handler", "mail", None)], "dead_count": 3, "has_grown": True, "reminders": 2}
+    conditions = {key: {"key": key, "alert_id": key, **stored} for key in keys}
+    alerts = {key: {"opened_at": DAY, "notified_at": DAY, "has_digest": True} for key in keys}
+    tracker = AlertTracker.from_json(json.dumps({"conditions": conditions, "alerts": alerts}))
+    names = {incident.name for incident in current[:3]}
+    incidents = find_conditions(report(timeline.now, current), tracker.conditions, names, names)
+    tracker.observe(incidents, {}, timeline.now, complete=True, with_surges=True)
+    tracker.join_alerts(Condition.renames)
+    timeline.state = tracker.to_json()
+    assert timeline.run(600, current) == []
+    assert AlertTracker.from_json(timeline.state).alerts.keys() == set(keys)
+
+
+def test_stored_state_has_only_the_fields_that_0_9_0_can_read(timeline):
+    timeline.run(60, [blocker("mail")])
+    state = json.loads(timeline.state)
+    [condition], [alert] = state["conditions"].values(), state["alerts"].values()
+    assert state.keys() == {"conditions", "ended", "alerts", "sent"}
+    assert alert.keys() == {"opened_at", "notified_at", "is_confirmed", "death_times", "dead_examples"}
+    assert condition.keys() == {
+        *("key", "first_seen_at", "resolve_after_us", "since_at", "missing_since", "harm_found_at", "alert_id"),
+        *("has_returned", "explanation", "victim", "scopes", "examples", "example_scopes", "last_died_at"),
+    }
 
 
 def test_incomplete_reports_resolve_only_after_a_long_absence(timeline):

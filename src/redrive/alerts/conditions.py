@@ -1,7 +1,7 @@
 """The conditions that alerts are about, derived from a health report without I/O.
 
-Incidents with the same cause and kind of scope form a group. A condition is that one incident exists, or that the
-number of a group's incidents has reached a level.
+A condition is that one incident or one surge exists. Incidents with the same code and kind of scope form a group, and
+a large group is a single condition.
 """
 
 from __future__ import annotations
@@ -10,25 +10,27 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from redrive.alerts.harm import ENDPOINTS, Example, FailedWork, scope_id
+from redrive.alerts.harm import Example, FailedWork, scope_id
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.units import MINUTE
+from redrive.domain.units import HOUR, MINUTE
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 
 Incidents = Mapping[str, Sequence[WorkBlocker]]
 """The incidents of each condition that holds, by the key ``GROUP/NAME``."""
 
 MAX_EXAMPLES: Final = 20
+BY_MINUTE_US: Final = 2 * HOUR
+"""The start of a surge is known to the minute for this long, and then to the hour."""
 _MAX_TRACKED: Final = 100
-"""In a group with more incidents than this, only their number is tracked."""
-_LEVELS: Final = {f"at least {count}": count for count in (20, 100, 500, 2500)}
+"""A group with more incidents than this is one condition."""
+_MIN_STILL_MANY: Final = 10
+_SURGE: Final = "surge"
 _SAME_START_US: Final = 5 * MINUTE
 _ALL_WORK: Final = scope_id("all", "", None)
 _DESTINATIONS: Final = "destinations"
 _TENANT_DESTINATIONS: Final = "tenant destinations"
 """Destinations that the team registered for tenants. There may be enough of them to hide the default tenant's."""
 _CUSTOMER_DESTINATIONS: Final = "customer destinations"
-FAILING_ENDPOINTS: Final = f"{_CUSTOMER_DESTINATIONS}/any"
 _DEAD_AT_ENDPOINTS: Final = f"{BlockerCode.DEAD_LETTERS} all"
 _DEAD_OWN_WORK: Final = f"{BlockerCode.DEAD_LETTERS} own"
 """The dead letters of handlers and of the default tenant's destinations, of which every failure is tracked."""
@@ -46,12 +48,19 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
     BlockerCode.SERVICES_DIFFER,
+    _SURGE,
 )
+
+
+class Surge(WorkBlocker):
+    """A rise in a subject's share of failures. Only notices report these, with the code ``surge``."""
+
+    __slots__ = ()
 
 
 @dataclass(slots=True, kw_only=True)
 class Condition:
-    """The stored state of one condition."""
+    """The stored state of one condition. Workers of 0.9.0 read it too, and fail on a field that they do not know."""
 
     key: str
     first_seen_at: int
@@ -67,17 +76,12 @@ class Condition:
     explanation: str = ""
     """For remaining rows, a hash of the summary without its counts and dates."""
     victim: str = ""
-    """The :func:`sole_victim` that the last notice named."""
+    """The :func:`sole_victim` that the last notice about failing jobs named."""
     scopes: list[str] = field(default_factory=list)
     examples: list[str] = field(default_factory=list)
     """The IDs of the first and the latest deliveries that the incidents named."""
     example_scopes: list[str] = field(default_factory=list)
-    dead_count: int = 0
     last_died_at: int = 0
-    has_grown: bool = False
-    """Whether more work has died since the last notice."""
-    reminders: int = 0
-    """Number of notices in a row that reported growth."""
 
     @property
     def group(self) -> str:
@@ -88,9 +92,8 @@ class Condition:
         return self.key.startswith(BlockerCode.DEAD_LETTERS)
 
     @property
-    def is_digest(self) -> bool:
-        """Whether the condition stands for all customers' endpoints."""
-        return self.key == FAILING_ENDPOINTS or self.group == _DEAD_AT_ENDPOINTS
+    def is_surge(self) -> bool:
+        return self.key.startswith(_SURGE)
 
     @property
     def is_always_found(self) -> bool:
@@ -99,12 +102,14 @@ class Condition:
 
     def locate(self, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
         """Record which work the condition's incidents affect."""
-        if self.is_digest:
-            self.scopes = [ENDPOINTS]
-            return
-        blockers = blockers[:MAX_EXAMPLES]
-        named = [blocker.delivery for blocker in blockers if blocker.delivery and blocker.delivery in examples]
-        self.scopes = sorted({scope_id(blocker.scope, blocker.name, _owner(blocker)) for blocker in blockers})
+        named = [
+            blocker.delivery for blocker in blockers[:MAX_EXAMPLES] if blocker.delivery and blocker.delivery in examples
+        ]
+        if self.is_surge:
+            scopes = {*self.scopes, *(scope_id(surge.scope, surge.name, surge.tenant) for surge in blockers)}
+        else:
+            scopes = {scope_id(blocker.scope, blocker.name, _owner(blocker)) for blocker in blockers[:MAX_EXAMPLES]}
+        self.scopes = sorted(scopes)
         if named:
             self.examples = list(dict.fromkeys([*self.examples[:1], *named]))
             self.example_scopes = sorted({scope for delivery in named for scope in examples[delivery].scopes})
@@ -119,9 +124,32 @@ class Condition:
         )
 
     def repeats(self, other: Condition) -> bool:
-        """Return whether this is only another cause of the harm that ``other`` describes."""
-        is_comparable = not any(condition.is_dead_work or condition.is_digest for condition in (self, other))
-        return is_comparable and abs(self.since_at - other.since_at) <= _SAME_START_US and self.overlaps(other)
+        """Return whether this is only another sign of the harm that ``other`` describes, and so needs no notice."""
+        is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
+        return not (is_news or other.is_dead_work) and self._began_with(other) and self.overlaps(other)
+
+    def updates(self, other: Condition) -> bool:
+        """Return whether this is news about the harm that ``other`` describes, as when its failing work dies."""
+        if self.is_surge or other.is_surge:
+            return (self.is_surge or self.is_dead_work) and self._began_with(other) and self.overlaps(other)
+        return self.is_dead_work and not other.is_dead_work and self.overlaps(other)
+
+    def renames(self, other: Condition) -> bool:
+        """Return whether ``other`` is the same cause under the key of release 0.9.0, which included a line number."""
+        is_comparable = other.missing_since is not None and self.group == other.group and self.scopes == other.scopes
+        return is_comparable and self.since_at <= max(other.first_seen_at, other.last_died_at)
+
+    def precedes(self, surge: WorkBlocker, now: int) -> bool:
+        """Return whether this is an announced surge, and its subject has had a further one since."""
+        if not self.is_surge or self.alert_id is None:
+            return False
+        if self.group in (f"{_SURGE} tenant", f"{_SURGE} endpoints"):  # each success moves the start of these
+            return self.missing_since is not None and surge.since_at > self.missing_since + _SAME_START_US
+        is_precise = now - surge.since_at < BY_MINUTE_US
+        return surge.since_at > self.first_seen_at + (0 if is_precise else HOUR)
+
+    def _began_with(self, other: Condition) -> bool:
+        return abs(self.since_at - other.since_at) <= _SAME_START_US
 
     def harm_remains(self, examples: Mapping[str, Example], failed: Iterable[FailedWork]) -> bool:
         """Return whether work is still unsettled that the condition affected before it went missing."""
@@ -146,16 +174,24 @@ def find_conditions(
             groups.setdefault(group, {}).setdefault(f"{group}/{name}", blocker)
     incidents: dict[str, Sequence[WorkBlocker]] = {}
     for group, members in groups.items():
-        if group == _CUSTOMER_DESTINATIONS:  # some customer's receiver is always failing, so only the number matters
-            incidents[FAILING_ENDPOINTS] = list(members.values())
-        else:
-            tracks_all = len(members) <= _MAX_TRACKED or group == _DEAD_OWN_WORK
-            incidents |= {key: [blocker] for key, blocker in members.items() if tracks_all or key in tracked}
-        for level, count in _LEVELS.items():
-            key = f"{group}/{level}"
-            is_reported = key in tracked and tracked[key].alert_id is not None
-            if len(members) >= (count // 2 if is_reported else count) and group != _DEAD_OWN_WORK:
-                incidents[key] = list(members.values())
+        many = [key for key in tracked if key.startswith((f"{group}/at least ", f"{group}/any"))]
+        if group in (_CUSTOMER_DESTINATIONS, _DEAD_AT_ENDPOINTS):
+            # These wait for the digest. Only the alerts that an earlier release opened about them continue.
+            incidents |= {key: list(members.values()) for key in (*many, *members) if key in tracked}
+            continue
+        tracks_all = len(members) <= _MAX_TRACKED or group == _DEAD_OWN_WORK
+        incidents |= {key: [blocker] for key, blocker in members.items() if tracks_all or key in tracked}
+        if not tracks_all or (many and len(members) >= _MIN_STILL_MANY):
+            incidents |= {key: list(members.values()) for key in many or [f"{group}/at least {_MAX_TRACKED}"]}
+    return incidents
+
+
+def surge_conditions(in_own_work: Sequence[Surge], at_endpoints: Sequence[Surge]) -> Incidents:
+    """Return a condition for each surge of the team's own work, and one for all customers' endpoints."""
+    incidents: dict[str, Sequence[WorkBlocker]] = {f"{_SURGE} endpoints/most": at_endpoints} if at_endpoints else {}
+    for surge in in_own_work:
+        subject = "tenant" if surge.scope == "handler" and surge.tenant else surge.scope
+        incidents[f"{_SURGE} {subject}/{surge.id}"] = [surge]
     return incidents
 
 

@@ -17,18 +17,21 @@ from redrive.insight.health.records import HealthReport
 from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
+from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_REVIEW, DutyKind
 from redrive.ledger.tx import Tx
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
-_TURN: Final = "alerts"
+_TURN: Final = "alert survey"
+_EARLIER_TURN: Final = "alerts"
+"""The turn of releases up to 0.9.0. Each survey postpones it, so that two sets of rules never alternate."""
+_EARLIER_WAIT_US: Final = 60 * SECOND
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
 _TAKEOVER_S: Final = 20
-"""Seconds after which another worker replaces one whose survey has not finished. Workers of 0.8.0 wait for 30, and
-so leave the surveys to newer workers during an upgrade."""
+"""Seconds after which another worker replaces one whose survey has not finished."""
 _REST_FACTOR: Final = 9
 """After a survey, no worker starts one for this multiple of its duration."""
 _SHUTDOWN_GRACE_S: Final = 2.0
@@ -80,7 +83,8 @@ class AlertDuty(Duty):
         store.record_survey(self._ledger, survey_for_alerts)
         now = self._ledger.estimate()
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
-        set_turn_time(self._ledger, _TURN, now + rest_us - _TAKEOVER_S * SECOND)
+        turns = [(_TURN, now + rest_us - _TAKEOVER_S * SECOND), (_EARLIER_TURN, now + rest_us + _EARLIER_WAIT_US)]
+        self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
 
     async def _send(self) -> bool:
         """Send the due notices. At shutdown, wait briefly for their outcomes, so that they are not sent again."""

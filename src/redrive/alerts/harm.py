@@ -12,7 +12,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 
 ENDPOINTS: Final = "endpoints"
-"""The ID of the scope that contains all customers' endpoints."""
+"""The ID of the scope that contains all customers' endpoints, in the conditions that release 0.9.0 stored."""
 
 
 class Example(NamedTuple):
@@ -72,7 +72,7 @@ def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:
     return [FailedWork(_scopes(*row[:4]), *row[4:]) for row in rows]
 
 
-def read_outcomes(tx: Tx, period: Sequence[int], examples: Collection[str], *, at_endpoints: bool) -> list[str]:
+def read_outcomes(tx: Tx, period: Sequence[int], examples: Collection[str]) -> list[str]:
     """Return how a period's dead letters with the examples' failures were settled. This scans all dead letters."""
-    rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, _seqs(tx, examples)), int(at_endpoints)))
+    rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, _seqs(tx, examples))))
     return sorted(outcome for (outcome,) in rows if outcome)

@@ -2,6 +2,8 @@
 
 A notice can name any tenant, so it is stored in its alert's row and not in its job, where a tenant's users could read
 it. One more row has the tracker. Releases up to 0.8.0 parse every row's ``state``, so that is always an empty group.
+Release 0.9.0 deletes rows that it does not know, so the times of the digest and of the search for surges are kept with
+those of the maintenance jobs.
 """
 
 from __future__ import annotations
@@ -13,14 +15,16 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from redrive.alerts import harm
-from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, find_conditions
+from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, find_conditions, surge_conditions
+from redrive.alerts.digest import digest_notice
 from redrive.alerts.notices import AlertNotice
+from redrive.alerts.surges import SurgeFinder
 from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import Policy
-from redrive.domain.units import SECOND
-from redrive.insight.health.records import HealthReport
+from redrive.domain.units import DAY, MINUTE, SECOND
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
 from redrive.ledger.maintenance.election import release_turn, set_turn_time
@@ -33,6 +37,9 @@ TENANT: Final = ALERT_TENANT
 """The tenant of the notices' jobs."""
 _POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m")
 _TRACKER_ROW: Final = "tracker"
+_DIGEST_JOB: Final = "alert digest"
+_SURGE_JOB: Final = "alert surges"
+_SURGE_INTERVAL_US: Final = MINUTE
 
 
 class _StoredAlert(NamedTuple):
@@ -56,12 +63,19 @@ class _StoredAlerts:
         self.unsent: dict[str, int] = {}
         """When each alert's unsent notice is next due."""
         self._adopted: list[AlertNotice] = []
+        self.digest_at, self.searched_at, self.last_died_at = (
+            at or 0 for at in tx.rows(sql("alert_times"), (_DIGEST_JOB, _SURGE_JOB))[0]
+        )
         for row in self.rows:
             if row.notice and row.unsent_due_at is not None:
                 self.unsent[json.loads(row.notice)["id"]] = row.unsent_due_at
             if row.notice and row.name in self.tracker.alerts:
                 self.latest[row.name] = json.loads(row.notice)
             self._adopt_group(row.name, json.loads(row.state))
+
+    @property
+    def is_from_earlier_release(self) -> bool:
+        return bool(self._adopted) or '"reminders": ' in self.tracker_json
 
     def _adopt_group(self, name: str, group: Mapping[str, Any]) -> None:
         """Take over the unresolved alerts of release 0.8.0 or earlier."""
@@ -75,7 +89,16 @@ class _StoredAlerts:
             self.latest[alert_id] = notice | {"update": 0}
             self._adopted.append(self.latest[alert_id])
 
-    def save(self, tx: Tx, now: int, *, ledger: Ledger, notices: list[AlertNotice]) -> None:
+    def save(
+        self,
+        tx: Tx,
+        now: int,
+        *,
+        ledger: Ledger,
+        notices: list[AlertNotice],
+        digest: AlertNotice | None,
+        searched_at: int,
+    ) -> None:
         """Store the tracker and enqueue notices, unless another worker or an erasure has changed the rows."""
         if set(map(tuple, tx.rows(sql("erase_alerts_lock")))) != {row[:3] for row in self.rows}:
             return
@@ -87,6 +110,10 @@ class _StoredAlerts:
                 tx.run(sql("alert_group_delete"), (row.name,))
             elif row.state != _empty_group(row.name):
                 tx.run(sql("erase_alert_save"), (row.name, _empty_group(row.name), row.notice))
+        if searched_at != self.searched_at:
+            tx.run(sql("maintenance_set"), (_SURGE_JOB, searched_at))
+        if digest is not None and tx.run(sql("maintenance_turn"), (_DIGEST_JOB, now, now - DAY)):
+            notices = [*notices, digest]
         for notice in self._adopted:
             _save_notice(tx, notice, None)
         for notice in notices:
@@ -103,41 +130,66 @@ def _save_notice(tx: Tx, notice: AlertNotice, seq: int | None) -> None:
     tx.run(sql("alert_notice_save"), (notice["id"], _empty_group(notice["id"]), json.dumps(notice), seq))
 
 
-def _observe(tx: Tx, tracker: AlertTracker, report: HealthReport) -> Incidents:
-    """Update a tracker from a report, and from the state of the work that its incidents affect."""
+class _Observation(NamedTuple):
+    incidents: Incidents
+    digest: AlertNotice | None
+    has_searched: bool
+    now: int
+
+
+def _find_surges(tx: Tx, stored: _StoredAlerts, report: HealthReport) -> Incidents:
+    now = report.now_at
+    incidents = [blocker for blocker in report.blockers if blocker.severity is BlockerSeverity.INCIDENT]
+    finder = SurgeFinder(tx, now, incidents, min(stored.searched_at or now, now))
+    has_failures = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or any(
+        incident.code is BlockerCode.FAILING for incident in incidents
+    )
+    prefer_index_scans(tx)
+    in_own_work = finder.in_own_work() if has_failures or stored.tracker.has_surge else []
+    return surge_conditions(in_own_work, finder.at_endpoints())
+
+
+def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _Observation:
+    """Update the tracker from a report, and from the state of the work that its incidents affect."""
+    tracker, now = stored.tracker, report.now_at
     destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
     rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
     owned: dict[str, bool] = dict(rows)
     endpoints = {destination for destination, is_endpoint in owned.items() if is_endpoint}
     incidents = find_conditions(report, tracker.conditions, endpoints, owned)
+    if with_surges := tracker.has_unreported_surge or not 0 <= now - stored.searched_at < _SURGE_INTERVAL_US:
+        incidents = {**incidents, **_find_surges(tx, stored, report)}
     named = {blocker.delivery for blockers in incidents.values() for blocker in blockers[:MAX_EXAMPLES]}
     examples = harm.read_examples(tx, list(filter(None, named)))
-    tracker.observe(incidents, examples, report.now_at, complete=report.complete)
-    if ending := tracker.ending(report.now_at, complete=report.complete):
+    tracker.observe(incidents, examples, now, complete=report.complete, with_surges=with_surges)
+    if stored.is_from_earlier_release:
+        tracker.join_alerts(Condition.renames)
+    if ending := tracker.ending(now, complete=report.complete):
         examples = harm.read_examples(tx, {delivery for condition in ending for delivery in condition.examples})
         failed = harm.read_failed_work(tx, min(condition.since_at for condition in ending))
-        tracker.end(examples, failed, report.now_at, complete=report.complete)
-    return incidents
+        tracker.end(examples, failed, now, complete=report.complete)
+    digest = digest_notice(report.blockers, endpoints, environment, now) if now - stored.digest_at >= DAY else None
+    return _Observation(incidents, digest, with_surges, now)
 
 
 def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> None:
     """Update the alerts from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
 
-    def read(tx: Tx) -> tuple[_StoredAlerts, Incidents, int]:
+    def read(tx: Tx) -> tuple[_StoredAlerts, _Observation]:
         stored, report = _StoredAlerts(tx), survey(tx, ledger_now(tx, ledger.estimate()))
-        return stored, _observe(tx, stored.tracker, report), report.now_at
+        return stored, _observe(tx, stored, report, ledger.environment)
 
     def read_outcomes(alert: Alert) -> list[str]:
-        return ledger.read_sync(
-            lambda tx: harm.read_outcomes(tx, alert.death_times, alert.dead_examples, at_endpoints=alert.has_digest)
-        )
+        return ledger.read_sync(lambda tx: harm.read_outcomes(tx, alert.death_times, alert.dead_examples))
 
-    stored, incidents, now = ledger.read_sync(read)
-    notices = stored.tracker.due_notices(
-        incidents, stored.latest, stored.unsent, ledger.environment, now, read_outcomes
-    )
-    if stored.tracker.to_json() != stored.tracker_json:
-        ledger.transact_sync(partial(stored.save, ledger=ledger, notices=notices), "maintenance")
+    stored, (incidents, digest, has_searched, now) = ledger.read_sync(read)
+    tracker = stored.tracker
+    notices = tracker.due_notices(incidents, stored.latest, stored.unsent, ledger.environment, now, read_outcomes)
+    # A surge that has ended stays in view until it has been announced.
+    searched_at = now if has_searched and not tracker.has_unreported_surge else stored.searched_at
+    if digest or searched_at != stored.searched_at or tracker.to_json() != stored.tracker_json:
+        save = partial(stored.save, ledger=ledger, notices=notices, digest=digest, searched_at=searched_at)
+        ledger.transact_sync(save, "maintenance")
 
 
 def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
@@ -160,6 +212,8 @@ def schedule_review(ledger: Ledger) -> None:
     """Store when alerts next need a worker, so that a fleet that scales to zero starts one."""
     alerts, stored = ledger.peek_sync(lambda tx: (_StoredAlerts(tx), tx.rows(sql("maintenance_ran"), (ALERT_REVIEW,))))
     times = [*alerts.unsent.values(), *alerts.tracker.review_times(alerts.unsent, ledger.estimate())]
+    if alerts.last_died_at > alerts.searched_at and not alerts.tracker.has_unreported_surge:
+        times.append(alerts.searched_at + _SURGE_INTERVAL_US)
     if times and stored != [(min(times),)]:
         set_turn_time(ledger, ALERT_REVIEW, min(times))
     elif stored and not times:

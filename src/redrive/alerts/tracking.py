@@ -1,7 +1,8 @@
 """The rules for opening, updating and resolving alerts, without I/O.
 
-An alert covers the conditions that were new when it opened, and later ones about the same work. It resolves when all
-of them have ended, and a condition ends only when the work that it harmed is settled. All notices share one budget.
+A notice reports a change: each condition is announced once. An alert covers the conditions that were new when it
+opened, and later ones about the same work. It resolves when all of them have ended, and a condition ends only when the
+work that it harmed is settled. All these notices share one budget.
 """
 
 from __future__ import annotations
@@ -9,32 +10,28 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
-from typing import Final, NamedTuple
+from dataclasses import asdict, dataclass, field, fields
+from typing import Any, Final, NamedTuple
 
-from redrive.alerts.conditions import FAILING_ENDPOINTS, Condition, Incidents, sole_victim
+from redrive.alerts.conditions import Condition, Incidents, Surge, sole_victim
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 
 _OPEN_AFTER_US: Final = 30 * SECOND
 _RESOLVE_AFTER_US: Final = 30 * SECOND
-_RESOLVE_CUSTOMERS_AFTER_US: Final = 5 * MINUTE
 _RESOLVE_UNCONFIRMED_AFTER_US: Final = 15 * MINUTE
 _MAX_HARM_CHECK_INTERVAL_US: Final = 5 * MINUTE
 _FLAP_FACTOR: Final = 4
 _FLAP_WINDOW_US: Final = HOUR
 """A condition that returns within this time must stay away longer, up to this time, before it ends again."""
-_GROWTH_INTERVALS_US: Final = (4 * MINUTE, 50 * MINUTE, 4 * HOUR, DAY)
-"""The times between notices while work keeps dying. The customers' digest skips the first."""
-_REMINDER_AGES_US: Final = (DAY, 3 * DAY, 7 * DAY)
 _BUDGET_WINDOW_US: Final = HOUR + MINUTE
 """An hour, and the time that a notice may need to arrive."""
 _MAX_DEAD_EXAMPLES: Final = 200
 _NEWS_BUDGET: Final = 10
-_FOLLOW_UP_BUDGET: Final = 7
-"""Resolutions and reminders leave the rest of the budget to new incidents."""
+_RESOLUTION_BUDGET: Final = 7
+"""Resolutions leave the rest of the budget to new incidents."""
 _STORM_NOTICES: Final = 5
 _STORM_INTERVAL_US: Final = 4 * MINUTE
 """After ``_STORM_NOTICES``, new incidents are collected into one notice until the first is this old."""
@@ -46,18 +43,17 @@ class Alert:
 
     opened_at: int
     notified_at: int
+    """Only workers of 0.9.0 read this."""
     is_confirmed: bool = True
     death_times: list[int] = field(default_factory=list)
     """The first and the last death among the conditions that have ended, if any was about dead work."""
     dead_examples: list[str] = field(default_factory=list)
-    has_digest: bool = False
 
     def add_dead_work(self, condition: Condition) -> None:
         """Remember an ended condition's dead letters, so that the resolution can report their outcomes."""
         times = [*self.death_times, condition.since_at, max(condition.since_at, condition.last_died_at)]
         self.death_times = [min(times), max(times)]
         self.dead_examples = [*self.dead_examples, *condition.examples][-_MAX_DEAD_EXAMPLES:]
-        self.has_digest |= condition.is_digest
 
 
 class _PlannedNotice(NamedTuple):
@@ -83,42 +79,59 @@ class AlertTracker:
     def from_json(cls, text: str) -> AlertTracker:
         """Restore the result of :meth:`to_json`."""
         values = json.loads(text)
-        values["conditions"] = {key: Condition(**stored) for key, stored in values["conditions"].items()}
-        values["alerts"] = {alert_id: Alert(**stored) for alert_id, stored in values["alerts"].items()}
+        values["conditions"] = {key: Condition(**_known(Condition, row)) for key, row in values["conditions"].items()}
+        values["alerts"] = {alert_id: Alert(**_known(Alert, row)) for alert_id, row in values["alerts"].items()}
         return cls(**values)
 
     def to_json(self) -> str:
         """Serialize the state. The text stays the same while the same incidents continue."""
         return json.dumps(asdict(self))
 
-    def observe(self, incidents: Incidents, examples: Mapping[str, Example], now: int, *, complete: bool) -> None:
+    def observe(
+        self, incidents: Incidents, examples: Mapping[str, Example], now: int, *, complete: bool, with_surges: bool
+    ) -> None:
         """Update the conditions from a survey, which may have missed incidents unless it is ``complete``."""
         self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _FLAP_WINDOW_US}
-        for alert in self.alerts.values():  # stored times are clamped because a clock repair can set ledger time back
-            alert.notified_at = min(alert.notified_at, now)
         for key, blockers in incidents.items():
+            if (earlier := self.conditions.get(key)) and earlier.precedes(blockers[0], now):
+                earlier.key = f"{key} {earlier.first_seen_at}"  # its alert stays open until its own work is settled
+                self.conditions[earlier.key] = self.conditions.pop(key)
             condition = self.conditions.setdefault(key, self._new_condition(key, now))
-            if condition.is_dead_work:
-                _observe_dead_work(condition, blockers, examples)
+            if condition.is_dead_work or condition.is_surge:
+                _observe_deaths(condition, blockers, examples)
             elif condition.harm_found_at is not None:
                 condition.has_returned, condition.first_seen_at = True, now
                 condition.resolve_after_us = _damped(condition.resolve_after_us)
             if key.startswith(BlockerCode.ROWS_REMAIN):
                 _observe_remaining_rows(condition, blockers)
-            condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
-            condition.first_seen_at = min(condition.first_seen_at, now)
+            elif key.startswith(BlockerCode.FAILING):
+                condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
+            condition.first_seen_at = min(condition.first_seen_at, now)  # a clock repair can set ledger time back
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
             condition.missing_since = condition.harm_found_at = None
             condition.locate(blockers, examples)
         for key in self.conditions.keys() - incidents.keys():
             condition = self.conditions[key]
-            condition.missing_since, condition.dead_count = min(condition.missing_since or now, now), 0
+            if condition.is_surge and not with_surges:
+                continue
+            condition.missing_since = min(condition.missing_since or now, now)
             is_gone = complete or condition.is_always_found or now - condition.missing_since >= _OPEN_AFTER_US
             if condition.alert_id is None and is_gone:
                 del self.conditions[key]
-        reported = [condition for condition in self.conditions.values() if condition.alert_id]
+        self.join_alerts(Condition.repeats)
+
+    def join_alerts(self, is_covered_by: Callable[[Condition, Condition], bool]) -> None:
+        """Add each unreported condition to the alert of a condition that covers it, without a notice."""
         for condition in self._unreported():
-            condition.alert_id = next((other.alert_id for other in reported if condition.repeats(other)), None)
+            condition.alert_id = self._find_alert(condition, is_covered_by)
+
+    @property
+    def has_unreported_surge(self) -> bool:
+        return any(condition.is_surge for condition in self._unreported())
+
+    @property
+    def has_surge(self) -> bool:
+        return any(condition.is_surge for condition in self._present())
 
     def ending(self, now: int, *, complete: bool) -> list[Condition]:
         """Return the reported conditions that have been missing for long enough to be passed to :meth:`end`."""
@@ -157,14 +170,14 @@ class AlertTracker:
             else:
                 blockers = self._report(alert_id, plan.condition, incidents, now)
                 update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
-                notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update)
+                notices[alert_id] = _name_surges(opened_notice(alert_id, blockers, environment, now, update), blockers)
             self.sent.append((now, alert_id))
             if (next_news_at := self._budget_allows_at(_NEWS_BUDGET)) > now:
                 notices[alert_id] = muting_notice(notices[alert_id], next_news_at)
         return list(notices.values())
 
     def review_times(self, unsent: Container[str], now: int) -> Iterator[int]:
-        """Yield the times at which a survey with unchanged results could produce a notice, except about age."""
+        """Yield the times at which a survey with unchanged results could produce a notice."""
         yield from (plan.due_at for plan in self._plan(unsent, now))
         for condition in self.conditions.values():
             if condition.alert_id and condition.missing_since is not None and condition.harm_found_at is None:
@@ -174,23 +187,15 @@ class AlertTracker:
     def _plan(self, unsent: Container[str], now: int) -> Iterator[_PlannedNotice]:
         """Yield the pending notices, the most important first. An alert's notice waits for its previous one."""
         for condition in self._unreported():
-            alert_id = self._alert_before_death(condition)
+            alert_id = self._find_alert(condition, Condition.updates)
             yield _PlannedNotice(self._news_at(condition), None if alert_id in unsent else alert_id, condition)
-        follow_up_at = self._budget_allows_at(_FOLLOW_UP_BUDGET)
         for condition in self._present():
-            if condition.alert_id is None or condition.alert_id in unsent:
-                continue
-            alert = self.alerts[condition.alert_id]
-            if condition.has_returned and not condition.is_digest:
+            if condition.has_returned and condition.alert_id is not None and condition.alert_id not in unsent:
                 yield _PlannedNotice(self._news_at(condition), condition.alert_id, condition)
-            elif (reminder_at := _reminder_at(condition, alert, now)) is not None:
-                is_news = condition.has_grown and not condition.reminders
-                allowed_at = self._budget_allows_at(_NEWS_BUDGET) if is_news else follow_up_at
-                yield _PlannedNotice(max(reminder_at, allowed_at), condition.alert_id, condition)
         active = {condition.alert_id for condition in self.conditions.values()}
         for alert_id in self.alerts:
             if alert_id not in active and alert_id not in unsent:
-                yield _PlannedNotice(max(now, follow_up_at), alert_id, None)
+                yield _PlannedNotice(max(now, self._budget_allows_at(_RESOLUTION_BUDGET)), alert_id, None)
 
     def _report(self, alert_id: str, first: Condition, incidents: Incidents, now: int) -> list[WorkBlocker]:
         """Mark a condition and its companions as reported, and return the alert's incidents with the new ones first."""
@@ -203,19 +208,16 @@ class AlertTracker:
                 news.add(condition.key)
         self.alerts.setdefault(alert_id, Alert(opened_at=now, notified_at=now)).notified_at = now
         blockers: dict[str, WorkBlocker] = {}
-        for key in sorted(incidents, key=lambda key: key not in news):
+        for key in sorted(incidents, key=lambda key: (key not in news, self.conditions[key].is_surge)):
             if (condition := self.conditions[key]).alert_id == alert_id:
-                condition.reminders += condition.has_grown or (condition.has_returned and condition.is_digest)
-                condition.has_grown = condition.has_returned = False
+                condition.has_returned = False
                 condition.victim = sole_victim(incidents[key])
                 blockers |= {blocker.id: blocker for blocker in incidents[key]}
         return list(blockers.values())
 
-    def _alert_before_death(self, condition: Condition) -> str | None:
-        """Return the alert that reported a condition's dead work while it was failing or stalled."""
-        earlier = (other for other in self.conditions.values() if other.alert_id and not other.is_dead_work)
-        matching = (other for other in earlier if other.is_digest == condition.is_digest and other.overlaps(condition))
-        return next((other.alert_id for other in matching), None) if condition.is_dead_work else None
+    def _find_alert(self, condition: Condition, matches: Callable[[Condition, Condition], bool]) -> str | None:
+        reported = (other for other in self.conditions.values() if other.alert_id)
+        return next((other.alert_id for other in reported if matches(condition, other)), None)
 
     def _news_at(self, condition: Condition) -> int:
         due_at = max(condition.first_seen_at + _OPEN_AFTER_US, self._budget_allows_at(_NEWS_BUDGET))
@@ -235,9 +237,7 @@ class AlertTracker:
         self.sent = sorted((min(at, now), alert_id) for at, alert_id in self.sent if now - at < _BUDGET_WINDOW_US)
 
     def _new_condition(self, key: str, now: int) -> Condition:
-        resolve_after_us = _RESOLVE_CUSTOMERS_AFTER_US if key == FAILING_ENDPOINTS else _RESOLVE_AFTER_US
-        if key in self.ended:
-            resolve_after_us = _damped(self.ended[key][1])
+        resolve_after_us = _damped(self.ended[key][1]) if key in self.ended else _RESOLVE_AFTER_US
         return Condition(key=key, first_seen_at=now, since_at=now, resolve_after_us=resolve_after_us)
 
     def _present(self) -> list[Condition]:
@@ -245,6 +245,11 @@ class AlertTracker:
 
     def _unreported(self) -> list[Condition]:
         return [condition for condition in self._present() if condition.alert_id is None]
+
+
+def _known(record: type[Condition | Alert], stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Leave out the fields that only another release uses."""
+    return {known.name: stored[known.name] for known in fields(record) if known.name in stored}
 
 
 def _damped(resolve_after_us: int) -> int:
@@ -263,17 +268,19 @@ def _may_end(condition: Condition, now: int, *, complete: bool) -> bool:
     return missing_us >= max(condition.resolve_after_us, 0 if is_certain else _RESOLVE_UNCONFIRMED_AFTER_US)
 
 
-def _observe_dead_work(condition: Condition, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
-    """Detect new dead letters. Their number alone would miss those that replace recovered ones."""
-    count = sum(blocker.waiting.count for blocker in blockers)
+def _name_surges(notice: AlertNotice, blockers: Sequence[WorkBlocker]) -> AlertNotice:
+    for blocker, entry in zip(blockers, notice["blockers"], strict=False):
+        if isinstance(blocker, Surge):
+            entry["code"] = "surge"
+    return {**notice, "code": notice["blockers"][0]["code"]}
+
+
+def _observe_deaths(condition: Condition, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
+    """Record the latest death. A cause is new again if all its earlier dead letters have been settled."""
+    if condition.is_dead_work and condition.alert_id is not None:
+        condition.has_returned |= 0 < condition.last_died_at < min(blocker.since_at for blocker in blockers)
     named = (examples.get(blocker.delivery or "") for blocker in blockers)
-    died_at = max([condition.last_died_at, *(example.died_at for example in named if example)])
-    if condition.alert_id is not None and (count > condition.dead_count or died_at > condition.last_died_at):
-        condition.has_grown = True
-        are_all_new = min(blocker.since_at for blocker in blockers) > condition.last_died_at
-        if are_all_new or died_at - condition.last_died_at >= _FLAP_WINDOW_US:
-            condition.reminders = 0
-    condition.dead_count, condition.last_died_at = count, died_at
+    condition.last_died_at = max([condition.last_died_at, *(example.died_at for example in named if example)])
 
 
 def _observe_remaining_rows(condition: Condition, blockers: Sequence[WorkBlocker]) -> None:
@@ -282,11 +289,3 @@ def _observe_remaining_rows(condition: Condition, blockers: Sequence[WorkBlocker
     explanation = hashlib.sha256(words.encode()).hexdigest()[:16]
     condition.has_returned |= condition.alert_id is not None and explanation != condition.explanation
     condition.explanation = explanation
-
-
-def _reminder_at(condition: Condition, alert: Alert, now: int) -> int | None:
-    if condition.has_grown or condition.has_returned:
-        step = min(condition.reminders + condition.is_digest, len(_GROWTH_INTERVALS_US) - 1)
-        return alert.notified_at + _GROWTH_INTERVALS_US[step]
-    times = (alert.opened_at + age_us for age_us in _REMINDER_AGES_US if condition.is_dead_work)
-    return next((at for at in times if alert.notified_at < at <= now), None)

@@ -45,7 +45,7 @@ ORDER BY g.newest DESC
 
 -- name: alert_dead_outcomes
 -- The outcomes of a period's dead letters that have the same failure as an example.
--- $1 first death $2 last death $3 the examples' seqs $4 1 to include all customers' endpoints
+-- $1 first death $2 last death $3 the examples' seqs
 WITH letters AS MATERIALIZED (
   SELECT l.seq, l.handler, CASE WHEN l.handler = 'webhook' THEN l.destination END AS destination, l.category, a.status,
          CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location,
@@ -64,4 +64,4 @@ FROM (SELECT disposition, decision, destination,
              max(CASE WHEN seq = ANY (ARRAY(SELECT j.value FROM unnest($3::text::bigint[]) AS j (value))) THEN 1 END)
                OVER (PARTITION BY handler, destination, task, category, status, error, location) AS has_example
       FROM letters) AS marked
-WHERE has_example = 1 OR ($4::bigint = 1 AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint))
+WHERE has_example = 1

@@ -7,6 +7,12 @@ SELECT g.name, g.state, g.notice, g.tracker,
         WHERE s.seq = g.notice_seq AND s.disposition + 0 <= 1 AND s.hold + 0 = 0)
 FROM {schema}.alert_group g
 
+-- name: alert_times
+-- The times of two maintenance jobs, and of the newest dead letter. $1 $2 jobs
+SELECT (SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text),
+       (SELECT ran_at FROM {schema}.maintenance WHERE job = $2::text),
+       (SELECT died_at FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT 1)
+
 -- name: alert_tracker_save
 -- Store the tracker, unless another worker has changed it. $1 name $2 state $3 tracker $4 previous tracker
 INSERT INTO {schema}.alert_group AS g (name, state, tracker) VALUES ($1::text, $2::text, $3::text)
