@@ -1,6 +1,7 @@
 """Hand-made health reports, and an application that sends alerts on a manual clock."""
 
 import json
+from dataclasses import replace
 
 from tests.support.duties import run_duties
 
@@ -30,6 +31,11 @@ def blocker(name, code="hanging", scope="handler", tenant=None, severity="incide
 
 def report(now, blockers, complete=True):
     return HealthReport(now_at=now, healthy=not blockers, complete=complete, totals=(), blockers=tuple(blockers))
+
+
+def young_report(now, blockers):
+    """Report blockers that are too new for a digest."""
+    return report(now, [replace(incident, since_at=now) for incident in blockers])
 
 
 def create_app(url, clock, **options):

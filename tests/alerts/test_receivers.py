@@ -12,7 +12,7 @@ from unittest.mock import patch
 from urllib.parse import quote
 
 import pytest
-from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, report, survey_after
+from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, survey_after, young_report
 from tests.support.cli_rig import ok, receiver, run
 from tests.support.engine_support import Receiver
 
@@ -40,7 +40,7 @@ def hooks(monkeypatch):
 @pytest.fixture
 def incidents(monkeypatch):
     blockers = [replace(blocker("mail"), summary="@everyone " * 3000)]
-    monkeypatch.setattr(duty, "survey_for_alerts", lambda tx, now: report(now, blockers))
+    monkeypatch.setattr(duty, "survey_for_alerts", lambda tx, now: young_report(now, blockers))
     return blockers
 
 

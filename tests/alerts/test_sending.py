@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, report, stop_sequence, survey_after
+from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, stop_sequence, survey_after, young_report
 from tests.support.cli_rig import receiver
 from tests.support.duties import hurry_duties
 from tests.support.fleet_support import execute
@@ -50,7 +50,7 @@ def app(url, clock, hooks):
 def incidents(monkeypatch):
     """The blockers that every survey finds."""
     blockers = [blocker("mail")]
-    monkeypatch.setattr(duty, "survey_for_alerts", lambda tx, now: report(now, blockers))
+    monkeypatch.setattr(duty, "survey_for_alerts", lambda tx, now: young_report(now, blockers))
     return blockers
 
 
@@ -90,7 +90,7 @@ def test_simultaneous_workers_record_and_lease_a_notice_once(app, clock, inciden
 
     def survey(tx, now):
         barrier.wait()
-        return report(now, incidents)
+        return young_report(now, incidents)
 
     def work(_):
         with create_app(app.url, clock) as other:
@@ -218,7 +218,7 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
     def survey(tx, now):
         times.append(now)
         clock.advance(duration_s)
-        return report(now, [])
+        return young_report(now, [])
 
     async def main():
         duties = [duty.AlertDuty(app.ledger, app.alerts, app.random, NoticeSettings()) for _ in range(3)]

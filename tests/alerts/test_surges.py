@@ -1,0 +1,167 @@
+"""A rise in a subject's share of failures is announced once, whatever is already open. Steady failure is not."""
+
+import asyncio
+import itertools
+import json
+import shlex
+from functools import partialmethod
+
+import pytest
+from tests.alerts.rig import survey_after
+from tests.support.cli_rig import ok
+from tests.support.reads_support import BUSY, OK, REFUSED
+
+from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
+from redrive.domain.delivery import AttemptCompletion
+from redrive.domain.units import SECOND
+from redrive.ledger.statements import sql
+from redrive.recovery.preview import Selection
+from redrive.testing import Clock
+from redrive.worker.lanes import Lanes
+from redrive.worker.tally import WorkerStatistics
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-surges")]
+sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+TENANTS = [f"tenant{number}" for number in range(20)]
+ROUTES = [("mail", 1), ("webhook", 1)]
+
+
+class Mailer:
+    """Records outcomes and statistics as a worker would, and collects the notices."""
+
+    def __init__(self, app, clock):
+        self.app, self.clock, self.notices, self._keys, self._read = app, clock, [], itertools.count(), 0
+        app.handler("page")(lambda context, notice: self.notices.append(notice))
+        app.init()
+        self._worker = app.ledger.transact_sync(
+            lambda tx, now: tx.rows(
+                sql("worker_insert"), ("w", "h", 1, __version__, json.dumps(ROUTES), now, 100, None)
+            )
+        )[0][0]
+
+    def send(self, tenants, outcome=OK):
+        policy = Policy(base="1h", cap="1h")
+        self.app.enqueue_many(
+            [JobSpec("mail", {}, next(self._keys), tenant, policy=policy) for tenant in tenants], allow_unknown=True
+        )
+        asyncio.run(self._attempt(outcome))
+
+    def publish(self, tenants, outcome=OK):
+        self.app.publish_many([Event("order.paid", {}, next(self._keys), tenant=tenant) for tenant in tenants])
+        asyncio.run(self._attempt(outcome))
+
+    async def _attempt(self, outcome):
+        ledger, statistics = self.app.ledger, WorkerStatistics()
+        while leases := (await ledger.claim(self._worker, ROUTES, Lanes(0).wants(100), 60 * SECOND)).leases:
+            await ledger.close_attempts(self._worker, [AttemptCompletion.of(item, outcome, 0.99, 9) for item in leases])
+            for lease in leases:
+                statistics.record_attempt(lease, outcome, 9)
+        await ledger.report(self._worker, statistics.drain_report(), self.app.worker_settings.breaker)
+
+    def news(self, delay="1m"):
+        """Let time pass, and return the new notices' codes. This worker sends no heartbeats, and so looks stopped."""
+        survey_after(self.app, self.clock, delay, 40)
+        notices, self._read = self.notices[self._read :], len(self.notices)
+        return [notice["code"] if notice["status"] == "opened" else "resolved" for notice in notices]
+
+    def run_usual_hours(self, submit, tenants):
+        for tenant in tenants[:3]:
+            submit(tenants * 2)
+            submit([tenant], REFUSED)
+            self.clock.advance("1h")
+        assert self.news() == ["dead_letters"]
+
+
+@pytest.fixture
+def mailer(url):
+    clock = Clock()
+    with Redrive(url, clock=clock, alerts="page", secret_keys=["any text of 32 characters or more"]) as app:
+        yield Mailer(app, clock)
+
+
+def test_outage_behind_a_trickle_is_announced_once_and_does_not_become_usual(mailer, monkeypatch):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    for _ in range(2):
+        for codes in (["surge"], [], []):
+            mailer.send(TENANTS, REFUSED)
+            assert mailer.news() == codes
+        mailer.send(TENANTS)
+        assert mailer.news("20m") == []
+    _, first, second = mailer.notices
+    assert (first["id"] == second["id"], second["waiting"], second["blockers"][0]["name"]) == (False, 20, "mail")
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=mailer.clock))  # for the CLI
+    ok("--ledger", mailer.app.url, *shlex.split(second["command"])[1:], "--reason", "fixed", "--yes")
+    assert [replay.selected for replay in mailer.app.plans.list()] == [60]
+
+
+@sqlite_only
+def test_acknowledged_dead_letters_surge_and_the_alert_resolves_after_the_last(mailer):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.send(TENANTS, REFUSED)
+    mailer.app.dead_letters.acknowledge(Selection(), reason="known")
+    assert sorted(mailer.news()) == ["resolved", "surge"]
+    assert mailer.news("10m") + mailer.news() == ["resolved"]
+
+
+def test_one_tenants_cluster_is_no_surge_but_its_outage_is(mailer):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.send(["tenant5"] * 30, REFUSED)
+    assert mailer.news() + mailer.news("10m") == []
+    codes = []
+    for _ in range(6):
+        mailer.send(TENANTS[:6])
+        mailer.send(["tenant7"] * 3, REFUSED)
+        codes += mailer.news()
+    assert (codes, mailer.notices[-1]["blockers"][0]["tenant"]) == (["surge"], "tenant7")
+    assert "--tenant tenant7" in mailer.notices[-1]["command"]
+    rows = mailer.app.ledger.read_sync(lambda tx: tx.rows(sql("alert_groups")))
+    assert "tenant7" not in "".join(row[3] or "" for row in rows)
+
+
+@sqlite_only
+def test_burst_of_a_single_tenant_application_is_a_surge(mailer):
+    mailer.run_usual_hours(mailer.send, ["default"] * 20)
+    mailer.send(["default"] * 20, REFUSED)
+    assert mailer.news() + mailer.news() == ["surge"]
+
+
+def test_outage_with_retries_is_one_alert(mailer):
+    mailer.send(TENANTS * 3)
+    codes = mailer.news()
+    for _ in range(5):
+        mailer.send(TENANTS[:10], BUSY)
+        codes += mailer.news()
+    assert codes == ["failing"]
+
+
+def test_outage_of_the_teams_destination_is_a_surge(mailer):
+    mailer.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
+    mailer.run_usual_hours(mailer.publish, ["default"] * 20)
+    mailer.publish(["default"] * 10, REFUSED)
+    assert mailer.news() == ["surge"]
+    assert mailer.notices[-1]["blockers"][0]["scope"] == "destination"
+
+
+@pytest.mark.parametrize(("url", "count"), [("sqlite", 2), ("sqlite", 3), ("postgres", 15)], indirect=["url"])
+def test_one_dead_endpoint_does_not_hide_that_the_healthy_ones_fail_together(mailer, count):
+    dead, *healthy = TENANTS[:count]
+    for tenant in (dead, *healthy):
+        mailer.app.endpoints(tenant).create("https://customer.example/hook")
+    for _ in range(2):
+        mailer.publish([dead] * 5, REFUSED)
+        mailer.clock.advance("2m")
+        mailer.publish(healthy)
+        assert mailer.news("1h") == []
+    mailer.publish(healthy * 5, REFUSED)
+    assert (mailer.news("5m"), mailer.news("5m")) == (["surge"], [])
+    assert dead not in {blocker["tenant"] for blocker in mailer.notices[0]["blockers"]}
+
+
+@sqlite_only
+def test_one_failing_endpoint_of_two_is_no_surge_while_the_other_is_idle(mailer):
+    for tenant in TENANTS[:2]:
+        mailer.app.endpoints(tenant).create("https://customer.example/hook")
+    mailer.publish(TENANTS[:2])
+    mailer.clock.advance("1h")
+    mailer.publish(TENANTS[:1] * 20, REFUSED)
+    assert mailer.news("10m") == []
