@@ -1,6 +1,6 @@
 """Fill a ledger with many tenants, then print one round's figures as JSON for each line of input.
 
-The arguments are an empty database's URL, the number of tenants, and ``idle`` or ``busy``.
+The arguments are an empty database's URL, the number of tenants, and ``idle``, ``busy`` or ``alerting``.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import threading
 import time
 import timeit
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from statistics import median
 
@@ -28,6 +29,7 @@ from redrive.insight.status_report import read_status
 
 THROTTLED = [f"throttled-{number}" for number in range(300)]
 SETTLE_S, IDLE_S = 20, 60
+JOBS_PER_S, REJECTED_ONE_IN = 200, 51
 
 
 class AlertReceiver(BaseHTTPRequestHandler):
@@ -81,8 +83,12 @@ def busy(app: Redrive, tenants: list[str]) -> Figures:
     return figures
 
 
-def idle(url: str) -> Figures:
-    """Measure a worker that has alerts configured, and nothing to run."""
+def worker_cpu(url: str, tenants: list[str], jobs_per_s: int) -> Figures:
+    """Measure a worker that has alerts configured, over a minute so that every periodic search is included."""
+
+    async def mail(context: object, number: int) -> None:
+        if number % REJECTED_ONE_IN == 0:
+            raise Permanent("the address does not exist")
 
     def measure_cpu_ms() -> float:
         time.sleep(SETTLE_S)
@@ -95,22 +101,32 @@ def idle(url: str) -> Figures:
     receiver = HTTPServer(("127.0.0.1", 0), AlertReceiver)
     threading.Thread(target=receiver.serve_forever, args=(None,), daemon=True).start()
     with application(url, alerts=f"http://127.0.0.1:{receiver.server_port}") as app, ThreadPoolExecutor() as pool:
+        app.handler("mail")(mail)
+        start = datetime.now(UTC)
+        jobs = (
+            JobSpec(
+                "mail", n, key=UNIQUE, tenant=tenants[n % len(tenants)], at=start + timedelta(seconds=n / jobs_per_s)
+            )
+            for n in range(jobs_per_s * (SETTLE_S + IDLE_S + 10))
+        )
+        enqueue_rate(app, jobs)
         cpu_ms = pool.submit(measure_cpu_ms)
         app.run()
         return {"cpu_ms": cpu_ms.result()}
 
 
-def main(url: str, count: int, *, is_idle: bool) -> None:
+def main(url: str, count: int, mode: str) -> None:
     tenants = [f"tenant-{number}" for number in range(count)]
     with application(url) as app:
         fill(app, tenants)
-        if not is_idle:
+        if mode == "busy":
             throttle(app)
         for _ in sys.stdin:
-            figures = idle(url) if is_idle else busy(app, tenants)
+            jobs_per_s = JOBS_PER_S if mode == "alerting" else 0
+            figures = busy(app, tenants) if mode == "busy" else worker_cpu(url, tenants, jobs_per_s)
             print(json.dumps({"module": redrive.__file__, **figures}), flush=True)
 
 
 if __name__ == "__main__":
     logging.disable()
-    main(sys.argv[1], int(sys.argv[2]), is_idle=sys.argv[3] == "idle")
+    main(sys.argv[1], int(sys.argv[2]), sys.argv[3])

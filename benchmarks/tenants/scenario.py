@@ -25,10 +25,20 @@ SCENARIO = Scenario(
         busy_row("drain", "No-op jobs beside 300 throttled tenants", figure="drain", at_least=0.9),
         busy_row("limited_drain", "The same, under a full concurrency limit", figure="limited_drain", at_least=0.9),
         idle_row("idle", "An idle worker's CPU time per minute", figure="cpu_ms", format=MILLISECONDS, at_most=1.1),
+        Row(
+            "alerting",
+            "A worker's CPU time per minute with alerts, at 200 jobs a second and 2% rejections",
+            "alerting_current",
+            "cpu_ms",
+            format=MILLISECONDS,
+            baseline="alerting_release",
+            baseline_title=RELEASE,
+            at_most=1.1,
+        ),
     ],
     workloads={
         f"{mode}_{version}": partial(Versions.measure, database="postgres", version=version, mode=mode)
-        for mode in ("busy", "idle")
+        for mode in ("busy", "idle", "alerting")
         for version in ("current", "release")
     },
     setup=partial(Versions, child="benchmarks.tenants.child", count=TENANTS),
