@@ -21,6 +21,7 @@ from redrive.config.alert_target import parse_alert_target
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hints import HintBuilder
 from redrive.hints import use_hints
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 
@@ -230,3 +231,13 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
     monkeypatch.setattr(duty, "survey_for_alerts", survey)
     asyncio.run(main())
     assert len(times) == surveys
+
+
+@sqlite_only
+def test_workers_of_0_9_0_survey_only_after_the_newer_ones_have_stopped(app, clock):
+    survey_after(app, clock, 0)
+    turns = []
+    for _ in range(2):
+        clock.advance(45)
+        turns.append(try_acquire_turn(app.ledger, "alerts", 25))
+    assert turns == [False, True]

@@ -134,6 +134,21 @@ def test_outage_with_retries_is_one_alert(mailer):
     assert codes == ["failing"]
 
 
+@sqlite_only
+def test_outage_is_announced_while_a_flaky_dependency_keeps_an_alert_open(mailer):
+    mailer.send(TENANTS[:6], BUSY)
+    assert mailer.news() == ["failing"]
+    for _ in range(3):
+        mailer.send(TENANTS * 2)
+        mailer.send(TENANTS[:2], BUSY)
+        assert mailer.news("3m") == []
+    codes = []
+    for _ in range(4):
+        mailer.send(TENANTS, BUSY)
+        codes += mailer.news()
+    assert codes == ["surge"]
+
+
 def test_outage_of_the_teams_destination_is_a_surge(mailer):
     mailer.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
     mailer.run_usual_hours(mailer.publish, ["default"] * 20)

@@ -103,6 +103,15 @@ def test_flapping_is_damped(timeline):
     assert [notice["status"] for notice in notices + timeline.run(120)] == ["opened", "resolved"] * 2
 
 
+def test_flaky_dependency_soon_keeps_one_alert_open(timeline):
+    def run_day():
+        flaky = [blocker("sync", "failing")]
+        return [item for _ in range(8) for item in timeline.run(120, flaky, step=60) + timeline.run(10_800, step=900)]
+
+    assert [len(run_day()) for _ in range(3)] == [7, 0, 0]
+    assert [notice["status"] for notice in timeline.run(90_000, step=9000)] == ["resolved"]
+
+
 def test_storm_reports_new_incidents_within_five_minutes_until_ten_notices_are_spent(timeline):
     codes, current, minutes, reported = ("hanging", "failing", "unserved", "dead_letters"), [], [], 0
     for minute in range(130):

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from redrive.alerts.conditions import Condition, Incidents, Surge, sole_victim
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
-from redrive.domain.units import HOUR, MINUTE, SECOND
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 
 _OPEN_AFTER_US: Final = 30 * SECOND
@@ -26,6 +26,9 @@ _MAX_HARM_CHECK_INTERVAL_US: Final = 5 * MINUTE
 _FLAP_FACTOR: Final = 4
 _FLAP_WINDOW_US: Final = HOUR
 """A condition that returns within this time must stay away longer, up to this time, before it ends again."""
+_FAILING_FLAP_FACTOR: Final = 16
+_FAILING_FLAP_WINDOW_US: Final = DAY
+"""The same for failing jobs. A flaky dependency soon keeps one alert open, and its outages are still surges."""
 _BUDGET_WINDOW_US: Final = HOUR + MINUTE
 """An hour, and the time that a notice may need to arrive."""
 _MAX_DEAD_EXAMPLES: Final = 200
@@ -91,7 +94,7 @@ class AlertTracker:
         self, incidents: Incidents, examples: Mapping[str, Example], now: int, *, complete: bool, with_surges: bool
     ) -> None:
         """Update the conditions from a survey, which may have missed incidents unless it is ``complete``."""
-        self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _FLAP_WINDOW_US}
+        self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _flap_window_us(key)}
         for key, blockers in incidents.items():
             if (earlier := self.conditions.get(key)) and earlier.precedes(blockers[0], now):
                 earlier.key = f"{key} {earlier.first_seen_at}"  # its alert stays open until its own work is settled
@@ -101,7 +104,7 @@ class AlertTracker:
                 _observe_deaths(condition, blockers, examples)
             elif condition.harm_found_at is not None:
                 condition.has_returned, condition.first_seen_at = True, now
-                condition.resolve_after_us = _damped(condition.resolve_after_us)
+                condition.resolve_after_us = _damped(key, condition.resolve_after_us)
             if key.startswith(BlockerCode.ROWS_REMAIN):
                 _observe_remaining_rows(condition, blockers)
             elif key.startswith(BlockerCode.FAILING):
@@ -237,7 +240,7 @@ class AlertTracker:
         self.sent = sorted((min(at, now), alert_id) for at, alert_id in self.sent if now - at < _BUDGET_WINDOW_US)
 
     def _new_condition(self, key: str, now: int) -> Condition:
-        resolve_after_us = _damped(self.ended[key][1]) if key in self.ended else _RESOLVE_AFTER_US
+        resolve_after_us = _damped(key, self.ended[key][1]) if key in self.ended else _RESOLVE_AFTER_US
         return Condition(key=key, first_seen_at=now, since_at=now, resolve_after_us=resolve_after_us)
 
     def _present(self) -> list[Condition]:
@@ -252,8 +255,13 @@ def _known(record: type[Condition | Alert], stored: Mapping[str, Any]) -> dict[s
     return {known.name: stored[known.name] for known in fields(record) if known.name in stored}
 
 
-def _damped(resolve_after_us: int) -> int:
-    return min(resolve_after_us * _FLAP_FACTOR, _FLAP_WINDOW_US)
+def _flap_window_us(key: str) -> int:
+    return _FAILING_FLAP_WINDOW_US if key.startswith(BlockerCode.FAILING) else _FLAP_WINDOW_US
+
+
+def _damped(key: str, resolve_after_us: int) -> int:
+    factor = _FAILING_FLAP_FACTOR if key.startswith(BlockerCode.FAILING) else _FLAP_FACTOR
+    return min(resolve_after_us * factor, _flap_window_us(key))
 
 
 def _may_end(condition: Condition, now: int, *, complete: bool) -> bool:
