@@ -146,6 +146,7 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, testbed: C
         "/handlers/webhook",
         "/pauses",
         "/workers",
+        "/schedules",
         "/sweeps",
         "/audit",
         "/help",

@@ -101,6 +101,8 @@ VIEWS: Final = {
     "resend-empty": View("/resends/new", NO_DATA),
     "resend": View("/resends/new?destination={portal}&since=3h"),
     "backfill": View("/resends/new?destination={late}&since=3h&backfill=1"),
+    "schedules": View("/schedules"),
+    "schedules-none": View("/schedules?tenant=tenant-02", NO_DATA),
     "workers": View("/workers"),
     "audit": View("/audit?since=24h"),
     "help": View("/help"),
@@ -168,6 +170,10 @@ def seed(rig: ConsoleRig) -> None:
     rig.work()
     rig.desk.pass_time(SECOND)
     rig.tested("crm", "ann")
+    rig.app.schedule("nightly-report", cron="0 2 * * *", timezone="Europe/Berlin")(lambda context, payload: None)
+    for tenant in ("acme", "a-customer-with-a-rather-long-name"):
+        rig.app.tenant_schedules.set("digest", "mail", tenant=tenant, cron="0 8 * * MON", allow_unknown=True)
+    rig.app.tenant_schedules.pause("digest", tenant="acme", reason="the customer asked for a break", actor="ann")
     rig.desk.pass_time(60 * SECOND)
     rig.desk.change("UPDATE @worker SET seen_at = ?", rig.desk.now)
     rig.record_attempts("webhook", [(40 + minute % 7, 9 * (minute > 45)) for minute in range(60)])

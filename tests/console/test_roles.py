@@ -58,6 +58,9 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/redrives/{id}/rate", {"rate": "1"}, Role.OPERATOR),
     ("/redrives/{id}/end", {}, Role.OPERATOR),
     ("/redrives/{id}/decide", {"decision": "reject"}, Role.OPERATOR),
+    ("/schedules/pause", {"name": "digest", "owner": "acme"}, Role.OPERATOR),
+    ("/schedules/resume", {"name": "digest", "owner": "acme"}, Role.OPERATOR),
+    ("/schedules/run", {"name": "report"}, Role.OPERATOR),
     ("/sweeps/{id}/confirm", {}, Role.ADMIN),
     ("/tenants/limits", {"tenant": "acme", "concurrency": "5"}, Role.OPERATOR),
     ("/tenants/pause", {"tenant": "acme"}, Role.OPERATOR),
@@ -82,6 +85,8 @@ class FormRig:
         rig.work(INVALID)
         plan = rig.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
         member = JobSpec("parse", key=1, delay="1d", policy=Policy())
+        rig.app.schedule("report", every="1h", tenant="acme")(lambda context, payload: None)
+        rig.app.tenant_schedules.set("digest", "report", tenant="acme", every="1h")
         self.ids = {
             "batches": rig.app.batch([member], tenant="acme", allow_unknown=True).id,
             "deliveries": delivery,
@@ -102,7 +107,16 @@ class FormRig:
 
     def stands(self) -> list[Any]:
         """Return the contents of every table that a form can change."""
-        tables = ("delivery_state", "dead_letter", "destination", "redrive", "pause", "batch")
+        tables = (
+            "delivery_state",
+            "dead_letter",
+            "destination",
+            "redrive",
+            "pause",
+            "batch",
+            "tenant_schedule",
+            "job_occurrence",
+        )
         return [self.here.desk.ask(f"SELECT * FROM @{table}") for table in tables]
 
 

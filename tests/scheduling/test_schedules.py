@@ -21,6 +21,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, EnvironmentMismatch, Forbidden, InvalidInput, NotFound
+from redrive.insight.health.survey import survey_health
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
@@ -344,6 +345,27 @@ def test_cleanup_job_that_is_paused_or_on_hold_for_one_tenant_does_not_block_the
     harness.end(lease, OK)
     harness.tick(hourly)
     assert harness.rows() == ["09:00 run", "10:00 run"]
+
+
+@pytest.mark.promise("overdue-schedule")
+def test_sweep_schedule_is_overdue_after_waiting_an_hour_for_an_unpaused_sweep(harness: ScheduleHarness) -> None:
+    def is_overdue_after(wait_us: int) -> bool:
+        harness.pass_time(wait_us)
+        harness.tick(hourly)
+        report = harness.ledger.read_sync(lambda tx: survey_health(tx, harness.now))
+        return any(blocker.code == "schedule_stuck" for blocker in report.blockers)
+
+    original_deliver = harness.deliver
+    harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
+    hourly = build("notes", cron="0 * * * *", handler="sweep")
+    assert not any(map(is_overdue_after, (0, HOUR)))
+    (run,) = harness.reserve(routes=SWEEPS)
+    harness.enqueue("partition", handler="cleanup", destination="notes", policy=LONG_LIVED)
+    harness.end(run, OK)
+    assert not is_overdue_after(HOUR + 59 * MINUTE)
+    assert is_overdue_after(2 * MINUTE)
+    Pausing(harness.ledger).pause(Gate(GateKind.DESTINATION, "notes"), reason="audit")
+    assert not is_overdue_after(2 * HOUR)
 
 
 def test_jitter_delays_the_start_but_keeps_the_scheduled_time(harness: ScheduleHarness) -> None:

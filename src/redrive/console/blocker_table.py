@@ -18,7 +18,7 @@ _TITLES: Final = {
     BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
     BlockerCode.UNREACHABLE: "{} has lost a wake-up, with work waiting",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
-    BlockerCode.SCHEDULE_STUCK: "{} has been unable to run",
+    BlockerCode.SCHEDULE_STUCK: "{} has been missing its scheduled runs",
     BlockerCode.UNSENT: "{} has been missing events that were meant for it",
     BlockerCode.SERVICES_DIFFER: "The workers’ services have differed from those in effect",
     BlockerCode.ROWS_REMAIN: "{} has been leaving expired rows",
@@ -97,6 +97,6 @@ def _link(visit: UserContext, blocker: WorkBlocker) -> tuple[str, str] | None:
     if blocker.scope == "destination" and (blocker.tenant is not None or visit.actor.is_unrestricted):
         return f"View {visit.destination_label(blocker.name)}", f"/destinations/{blocker.name}"
     if blocker.delivery is None:
-        return None
+        return ("View the schedules", "/schedules") if blocker.code is BlockerCode.SCHEDULE_STUCK else None
     label = "View the dead letter" if blocker.code is BlockerCode.SEQUENCE_STOPPED else "View a delivery"
     return label, f"/deliveries/{blocker.delivery}"

@@ -23,7 +23,7 @@ from redrive.insight.health.causes import INCIDENT, INFO, OVERDUE_US, WARNING, C
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.stats import schedule_progress
-from redrive.ledger.stats.schedule_progress import ScheduleProgress, UnfinishedRun
+from redrive.ledger.stats.schedule_progress import PreviousRun, ScheduleProgress
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.times import format_utc
@@ -43,6 +43,7 @@ class _Reason(enum.StrEnum):
     NOT_ENQUEUED = "its run is not being enqueued"
     SNOOZED = "its previous run keeps snoozing"
     UNFINISHED = "its previous run is still running or retrying"
+    SWEEPING = "its previous sweep is unfinished"
 
 
 class _MissedRun(NamedTuple):
@@ -50,7 +51,7 @@ class _MissedRun(NamedTuple):
     reason: _Reason
     severity: BlockerSeverity
     since_at: int
-    previous_run: UnfinishedRun | None = None
+    previous_run: PreviousRun | None = None
 
 
 def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tuple[Cause, str | None]]:
@@ -80,10 +81,10 @@ class _ScheduleJudge:
         late_at = self._now - OVERDUE_US
         progress = schedule_progress.list_progress(self._tx, self._now, tenant, late_at)
         late = [schedule for schedule in progress if schedule.error or _first_missed_at(schedule) <= late_at]
-        runs = schedule_progress.unfinished_runs(self._tx, [schedule.run_seq for schedule in late if schedule.run_seq])
+        runs = schedule_progress.previous_runs(self._tx, [schedule.run_seq for schedule in late if schedule.run_seq])
         for schedule in late:
             run = runs.get(schedule.run_seq or 0)
-            if schedule.error or (run is None and not self._is_sweeping(schedule)):
+            if schedule.error or run is None or (run.is_finished and not self._is_sweeping(schedule)):
                 missed = self._judge_idle(schedule)
             else:
                 missed = self._judge_busy(schedule, run)
@@ -106,28 +107,27 @@ class _ScheduleJudge:
         is_abandoned = reason is not _Reason.NOT_ENQUEUED and due_at < self._unwatched_until - _ABANDONED_US
         return _MissedRun(schedule, reason, INFO if is_abandoned else INCIDENT, due_at)
 
-    def _judge_busy(self, schedule: ScheduleProgress, run: UnfinishedRun | None) -> _MissedRun | None:
-        """Judge a schedule that waits for its previous run or, if ``run`` is None, for the sweep that it started."""
+    def _judge_busy(self, schedule: ScheduleProgress, run: PreviousRun) -> _MissedRun | None:
+        """Judge a schedule that waits for its previous run, or for the sweep that the run started."""
         due_at = _first_missed_at(schedule)
         since_at = self._after_pauses(due_at, schedule, run)
-        if run is None:
-            waited_us = self._now - since_at
-        elif run.is_held or (run.handler == WEBHOOK and run.tenant != DEFAULT_TENANT):  # the tenant's own receiver
+        if run.is_finished:
+            is_overdue = self._now - since_at >= _MAX_OVERLAP_US
+            return _MissedRun(schedule, _Reason.SWEEPING, INCIDENT, due_at) if is_overdue else None
+        if run.is_held or (run.handler == WEBHOOK and run.tenant != DEFAULT_TENANT):  # the tenant's own receiver
             return None
-        else:  # only the run's own delays count, and not its waits for a worker or a limit
-            since_at = max(since_at, run.first_attempt_at or self._now)
-            waited_us = min(run.available_at, self._now) - since_at
-            if run.running_since is not None:
-                waited_us = max(waited_us, self._now - max(due_at, run.running_since))
-        reason = _Reason.SNOOZED if run and run.is_snoozed else _Reason.UNFINISHED
-        allowed_us = OVERDUE_US if reason is _Reason.SNOOZED else _MAX_OVERLAP_US
+        # Only the run's own delays count, and not its waits for a worker or a limit.
+        waited_us = min(run.available_at, self._now) - max(since_at, run.first_attempt_at or self._now)
+        if run.running_since is not None:
+            waited_us = max(waited_us, self._now - max(since_at, run.running_since))
+        reason = _Reason.SNOOZED if run.is_snoozed else _Reason.UNFINISHED
+        allowed_us = OVERDUE_US if run.is_snoozed else _MAX_OVERLAP_US
         return _MissedRun(schedule, reason, INCIDENT, due_at, run) if waited_us >= allowed_us else None
 
     def _is_sweeping(self, schedule: ScheduleProgress) -> bool:
-        state = self._declared.get(schedule.name) if schedule.handler == SWEEP else None
-        return state is not None and state.busy
+        return any(state.busy for state in schedules.list_schedules(self._tx, self._now, schedule.name))
 
-    def _after_pauses(self, due_at: int, schedule: ScheduleProgress, run: UnfinishedRun | None = None) -> int:
+    def _after_pauses(self, due_at: int, schedule: ScheduleProgress, run: PreviousRun | None = None) -> int:
         """Return the due time, or the last time at which the schedule's work was paused if that is later."""
         scopes = [(GateKind.ALL, ""), (GateKind.HANDLER, schedule.handler), (GateKind.TENANT, schedule.tenant or "")]
         if schedule.handler == SWEEP:
@@ -167,7 +167,7 @@ def _describe(missed: _MissedRun) -> Wording:
         return Wording(summary, remedy, f"redrive schedule remove {shlex.quote(schedule.name)} --reason retired")
     if missed.previous_run is not None:
         return Wording(summary, "let that run finish, or cancel it", f"redrive show {missed.previous_run.delivery}")
-    if missed.reason is _Reason.UNFINISHED:
+    if missed.reason is _Reason.SWEEPING:
         return Wording(summary, "see the progress of its sweep", "redrive sweep list")
     summary += f": {schedule.error or 'workers log the reason'}"
     if schedule.handler == WEBHOOK:

@@ -54,13 +54,15 @@ SELECT s.tenant, coalesce(s.declared, s.name), s.handler, s.next_at, s.error, s.
 FROM skips s
 
 -- name: schedule_runs
--- The unfinished runs among some, as schedule_progress.UnfinishedRun. Flag 128 marks a snooze. $1 seqs
-SELECT d.seq, r.delivery_id, r.handler, r.tenant, r.destination, d.hold <> 0, d.available_at, d.started_at,
+-- The runs among some that are unfinished or start a sweep, as schedule_progress.PreviousRun.
+-- Flag 128 marks a snooze. $1 seqs
+SELECT d.seq, r.delivery_id, r.handler, r.tenant, r.destination, d.disposition > 1, d.hold <> 0, d.available_at, d.started_at,
        (SELECT a.started_at FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence LIMIT 1),
        coalesce((SELECT a.flags & 128 <> 0 AND a.status IS NULL FROM {schema}.attempt a
                  WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1), false)
 FROM {schema}.delivery_state d JOIN {schema}.delivery r ON r.seq = d.seq
-WHERE d.seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value))) AND d.disposition <= 1
+WHERE d.seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
+  AND (d.disposition <= 1 OR r.handler = 'sweep')
 
 -- name: schedule_pauses
 -- The scopes that are paused or were so recently, with the end of their pause or else now. $1 now $2 ended since

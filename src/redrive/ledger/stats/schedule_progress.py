@@ -32,14 +32,15 @@ class ScheduleProgress(NamedTuple):
     run_seq: int | None
 
 
-class UnfinishedRun(NamedTuple):
-    """A schedule's previous run that is waiting or running."""
+class PreviousRun(NamedTuple):
+    """A schedule's previous run that is unfinished, or whose sweep may be."""
 
     seq: int
     raw_id: bytes
     handler: str
     tenant: str
     destination: str
+    is_finished: bool
     is_held: bool
     available_at: int
     running_since: int | None
@@ -58,10 +59,10 @@ def list_progress(tx: Tx, now: int, tenant: str | None, late_at: int) -> list[Sc
     return list(map(ScheduleProgress._make, tx.rows(sql("schedule_progress"), (now, late_at, tenant))))
 
 
-def unfinished_runs(tx: Tx, seqs: Collection[int]) -> dict[int, UnfinishedRun]:
-    """Return the runs among ``seqs`` that are unfinished, by seq."""
+def previous_runs(tx: Tx, seqs: Collection[int]) -> dict[int, PreviousRun]:
+    """Return the runs among ``seqs`` that are unfinished or start a sweep, by seq."""
     rows = tx.rows(sql("schedule_runs"), (int_array(tx, list(seqs)),)) if seqs else []
-    return {run.seq: run for run in map(UnfinishedRun._make, rows)}
+    return {run.seq: run for run in map(PreviousRun._make, rows)}
 
 
 def paused_until(tx: Tx, now: int, since_at: int) -> dict[tuple[GateKind, str], int]:
