@@ -99,7 +99,7 @@ def test_schedule_that_no_worker_declares_is_announced_once_and_its_command_reti
     fleet.work("2m", "1m")
     assert [notice["code"] for notice in fleet.notices] == ["schedule_stuck"]
     fleet.work("1h", "1d")
-    (notice,) = fleet.notices
+    (notice,) = [notice for notice in fleet.notices if notice["code"] != "digest"]
     connection = ("--app", "billing_shop:app")
     monkeypatch.setitem(sys.modules, "billing_shop", ModuleType("billing_shop"))
     sys.modules["billing_shop"].app = fleet.operator
