@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 from dataclasses import replace
+from functools import partialmethod
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from tests.support.cli_rig import ok, receiver
 from tests.support.console_forms import form, link, press
 from tests.support.fleet_support import execute
 
-from redrive import DestinationSettings, Permanent, Redrive
+from redrive import DestinationSettings, JobSpec, Permanent, Policy, Redrive
 from redrive.alerts import duty, store
 from redrive.alerts.details import console_url
 from redrive.alerts.notices import opened_notice, resolved_notice
@@ -101,6 +102,8 @@ def test_every_kind_of_incident_links_to_a_page_of_the_console(app):
         f"/deliveries/{dead}": replace(blocker("order", "sequence_stopped", "sequence"), delivery=dead),
         "/redrives": blocker("order", "sequence_stopped", "sequence"),
         "/deliveries?state=held&handler=job": blocker("job", "held", "destination"),
+        "/schedules": blocker("job", "schedule_stuck", "handler"),
+        "/schedules?tenant=acme": blocker("report", "schedule_stuck", "schedule", "acme"),
         "/sweeps": blocker("logs", "rows_remain", "policy"),
     }
     pages = {path: opened_notice("alr_1", [incident], "test", 0) for path, incident in incidents.items()}
@@ -153,6 +156,39 @@ def test_unsent_notice_reveals_nothing_about_an_erased_tenant(app, clock, notice
     survey_after(app, clock, 40)
     assert (notices[0]["status"], notices[0]["url"]) == ("opened", f"{ORIGIN}/failures")
     assert not re.search("acme|declined", json.dumps(notices))
+
+
+@sqlite_only
+def test_unsent_digest_keeps_its_own_command_after_an_erasure(app, clock, notices):
+    app.handler("other")(lambda context, payload: 1 / 0)
+    kill_job(app)
+    kill_job(app, key=1)
+    app.enqueue("other", key=0, tenant="globex", policy=Policy(max_attempts=1))
+    app.run(burst=True)
+    survey_after(app, clock, 40, 40)
+    clock.advance("1d")
+    store.record_survey(app.ledger, duty.survey_for_alerts)
+    app.erase_tenant("acme", reason="account closed")
+    survey_after(app, clock, 40)
+    [digest] = (notice for notice in notices if notice["code"] == "digest")
+    assert (digest["command"], digest["url"]) == ("redrive status", f"{ORIGIN}/failures")
+    assert [cause["tenant"] for cause in digest["blockers"]] == ["globex"]
+
+
+@sqlite_only
+def test_surge_of_exceptions_has_a_message_and_a_command_that_recovers_it(app, clock, notices, monkeypatch):
+    app.alert_error_message = True
+    app.handler("divide", store_error_message=True, policy=Policy(max_attempts=1))(lambda context, divisor: 1 / divisor)
+    for hour, divisors in enumerate([[0] + [1] * 40] * 3 + [[0] * 20]):
+        survey_after(app, clock, "1h")
+        app.enqueue_many([JobSpec("divide", value, (hour, key), f"t{key}") for key, value in enumerate(divisors)])
+        app.run(burst=True)
+    survey_after(app, clock, 60, 40, 40)
+    surge = notices[-1]
+    assert (surge["code"], surge["message"], surge["url"]) == ("surge", "division by zero", f"{ORIGIN}/handlers/divide")
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
+    ok("--ledger", app.url, *shlex.split(surge["command"])[1:], "--reason", "fixed", "--yes")
+    assert [replay.selected for replay in app.plans.list()] == [20]
 
 
 def test_commands_take_the_settings_from_the_file_before_the_application(tmp_path, monkeypatch):

@@ -18,7 +18,9 @@ from tests.support.engine_support import Receiver
 
 from redrive import Redrive
 from redrive.alerts import duty
+from redrive.alerts.digest import digest_notice
 from redrive.alerts.notices import opened_notice, slack_message
+from redrive.domain.units import DAY
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
@@ -191,7 +193,7 @@ def test_recipe_sends_the_format_that_its_service_documents(service, incidents, 
 @pytest.mark.parametrize("code", ["failing", "digest"])
 def test_text_from_tenants_stays_inside_code_blocks(service, field, code):
     text = render(service, notice_about(MARKDOWN, f"`{MARKDOWN}`", code=code, message=f"{MARKDOWN}``"))[field]
-    pieces = text.replace("``````", "``` ```").split("```")
+    pieces = text.split("```")
     outside, blocks = "".join(pieces[::2]), pieces[1::2]
     assert len(pieces) % 2 == 1
     assert not re.search("pay here|channel|everyone", outside)
@@ -216,7 +218,11 @@ def test_long_notice_fits_and_no_command_is_cut(service, limit, code, length):
 
 
 def test_digest_pages_nobody_and_lists_its_causes_elsewhere():
-    digest = notice_about("first cause", "second cause", code="digest", summary="2 are open", command="redrive status")
+    causes = [replace(blocker("mail", "dead_letters"), summary=f"cause {number} {'x' * 300}") for number in range(30)]
+    digest = {**digest_notice(causes, (), "production", DAY), "url": f"{CONSOLE}/failures", "message": None}
     assert render("pagerduty", digest) is None
     for service in ("slack", "discord", "teams"):
-        assert re.findall("(first|second) cause", str(render(service, digest))) == ["first", "second"]
+        text = str(render(service, digest))
+        listed, [omitted] = re.findall(r"cause (\d+)", text), re.findall(r"and (\d+) more", text)
+        assert listed == [str(number) for number in range(30 - int(omitted))]
+        assert len(listed) >= 8

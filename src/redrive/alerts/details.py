@@ -55,7 +55,7 @@ def _find_page(blocker: Mapping[str, Any]) -> tuple[str, Mapping[str, str | None
         return "/workers", {}
     if scope == "sequence" and code == BlockerCode.SEQUENCE_STOPPED:
         return f"/deliveries/{blocker['delivery']}" if blocker["delivery"] else "/redrives", {}
-    if scope == "schedule":
+    if code == BlockerCode.SCHEDULE_STUCK:
         return "/schedules", {"tenant": tenant}
     if scope == "policy":
         words = command.split()

@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final, Literal, NotRequired, TypedDict
 
+from redrive.domain.text import plural
 from redrive.hints import current_hints
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
@@ -24,6 +25,8 @@ _MAX_LISTED: Final = 5
 _MAX_SLACK_TEXT: Final = 4000
 """Slack splits a longer message, which would break its code blocks."""
 _MAX_SLACK_SUMMARY: Final = 700
+_MAX_SLACK_CAUSES: Final = 12
+_MAX_SLACK_CAUSE: Final = 250
 _REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
 
 
@@ -63,7 +66,7 @@ def opened_notice(
         environment=environment,
         at=format_iso(now),
         code=first.code.value,
-        summary=first.summary + (f" (and {len(blockers) - 1:,} more)" if len(blockers) > 1 else ""),
+        summary=first.summary + (f" (and {plural(len(blockers) - 1, 'more incident')})" if len(blockers) > 1 else ""),
         count=len(blockers),
         waiting=sum(blocker.waiting.count for blocker in blockers),
         since_at=format_iso(min(blocker.since_at for blocker in blockers)),
@@ -108,7 +111,7 @@ def shorten(text: str, limit: int) -> str:
 
 
 def slack_message(notice: AlertNotice) -> dict[str, str]:
-    """Convert a notice to the body of a Slack incoming webhook. Only the summary is ever cut, never a command."""
+    """Convert a notice to the body of a Slack incoming webhook. Summaries may be cut, but never a command."""
     status = "updated" if notice["status"] == "opened" and notice.get("update") else notice["status"]
     title = f"*redrive alert {status}* in {notice['environment']} ({notice['id']})"
     lines: list[str] = []
@@ -121,12 +124,14 @@ def slack_message(notice: AlertNotice) -> dict[str, str]:
             parts.append("The incident is no longer seen, but the backlog is too large to examine completely.")
     elif notice["code"] == DIGEST:
         title = f"*redrive daily digest* for {notice['environment']}"
-        lines += [f"- {blocker['summary']}" for blocker in notice["blockers"]]
+        listed = notice["blockers"][:_MAX_SLACK_CAUSES]
+        lines += [f"- {shorten(blocker['summary'], _MAX_SLACK_CAUSE)}" for blocker in listed]
+        lines += [f"- and {omitted:,} more"] if (omitted := notice["count"] - len(listed)) else []
         parts.append(f"See all of them:\n{_code_block(notice['command'])}")
     else:
         lines += [f"Message: {message}"] if (message := notice.get("message")) else []
         lines += [f"Remedy: {notice['remedy']}", *(f"Also: {summary}" for summary in others)]
-        facts = f"Deliveries affected: {notice['waiting']:,}. Since {notice['since_at']}."
+        facts = f"Deliveries affected: {notice['waiting']:,}. Since {notice['since_at'][:16].replace('T', ' ')} UTC."
         parts.append(f"{facts} Run{' for the first incident' if others else ''}:\n{_code_block(notice['command'])}")
     parts = [part for part in parts if len(part) <= _MAX_SLACK_TEXT // 3]
     details = shorten(_escape(notice["summary"]), _MAX_SLACK_SUMMARY)

@@ -19,7 +19,8 @@ from redrive.domain.handlers import ALERT, WEBHOOK
 from redrive.domain.identity import derive_id
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
-from redrive.insight.health.wording import of_tenant, tenant_option
+from redrive.insight.health.wording import failing, of_tenant, tenant_option
+from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.failures import destination_names, find_backlog, load_examples
@@ -234,15 +235,17 @@ class SurgeFinder:
         newest, first_at = failures[-1].seq, failures[0].at
         options = f"--{scope} {shlex.quote(name)}{tenant_option(tenant)}"
         options += f" --category {category}" if category else ""
+        option = find_recovery_options(self._tx, [newest])[newest]
+        command = f"redrive recover {options} --since {format_iso(first_at)}{option}"
         return _surge(
             scope,
             name,
             tenant,
             min(since_at, first_at),
             Count(len(failures)),
-            summary=summary,
-            remedy=_REMEDY,
-            command=f"redrive recover {options} --since {format_iso(first_at)}",
+            summary=summary + (f" (category {category})" if category else ""),
+            remedy=failing(name, summary, command).remedy,
+            command=command,
             delivery=load_examples(self._tx, [newest]).get(newest, (None,))[0],
             detail=category,
         )

@@ -29,7 +29,7 @@ def _redact_notice(notice: dict[str, Any], tenant: str) -> bool:
     """Remove a tenant's blockers from a notice, and return whether it had any."""
     blockers = notice["blockers"]
     notice["blockers"] = others = [blocker for blocker in blockers if blocker["tenant"] != tenant]
-    if others[:1] != blockers[:1]:  # a notice repeats the texts of its first blocker
+    if others[:1] != blockers[:1] and notice["code"] != "digest":  # other notices repeat their first blocker's texts
         first = others[0] if others else {"summary": "an incident of an erased tenant", "remedy": "none is needed"}
         notice.update(
             summary=first["summary"], remedy=first["remedy"], command=first.get("command") or "redrive status"
