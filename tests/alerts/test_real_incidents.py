@@ -126,7 +126,7 @@ def test_incidents_are_reported_within_two_minutes_and_healthy_work_is_not(tmp_p
 
 @pytest.mark.promise("alerts-bounded")
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
-def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url, monkeypatch):
+def test_ten_thousand_failing_endpoints_give_one_alert(url, monkeypatch):
     monkeypatch.setattr(snapshot, "_DUTY_CYCLE", 1)  # otherwise, the machine's speed decides when failures are counted
     clock, tenants = Clock(), [f"customer-{number}" for number in range(10_000)]
     options = {"secret_keys": ["any text of 32 characters or more"], "worker": WorkerSettings(slots=20)}
@@ -139,12 +139,14 @@ def test_ten_thousand_failing_endpoints_give_a_handful_of_notices(url, monkeypat
         for _ in range(4):
             app.run(burst=True)
             clock.advance(40)
-        survey_after(app, clock, 0)  # a burst counts the failures once, maybe before the last ones have repeated
-        opened = received(hooks)
-        assert 1 <= len(opened) <= 5
-        assert (opened[-1]["code"], opened[-1]["count"]) == ("failing", 10_000)
+        clock.advance("2m")
+        for _ in range(2):
+            app.run(burst=True)
+            clock.advance(40)
+        [opened] = received(hooks)
+        assert opened["code"] == "surge"
         hooks.answers.clear()
         clock.advance("1h")
         app.run(burst=True)
         survey_after(app, clock, *["5m"] * 8)
-        assert [notice["status"] for notice in received(hooks)[len(opened) :]] == ["resolved"] * len(opened)
+        assert [notice["status"] for notice in received(hooks)] == ["opened", "resolved"]
