@@ -190,10 +190,14 @@ CREATE TABLE dead_letter (
   cause text NOT NULL,
   category text NOT NULL,
   acknowledged_at bigint,
+  mark text,
   CONSTRAINT dead_letter_pkey PRIMARY KEY (dead_letter),
   CONSTRAINT dead_letter_seq_generation_key UNIQUE (seq, generation),
   CONSTRAINT dead_letter_state_check CHECK (state = ANY (ARRAY['open'::text, 'redriven'::text, 'discarded'::text]))
 );
+
+CREATE INDEX dead_letter_acknowledged ON dead_letter USING btree (mark, died_at)
+  WHERE state = 'open'::text AND acknowledged_at IS NOT NULL;
 
 CREATE INDEX dead_letter_by_tenant ON dead_letter USING btree (tenant, dead_letter)
   WHERE state = 'open'::text;
@@ -535,6 +539,25 @@ CREATE TABLE event_type_use (
   used_at bigint NOT NULL,
   CONSTRAINT event_type_use_pkey PRIMARY KEY (event_type, is_job, is_addressed, tenant, used_at)
 );
+
+CREATE TABLE expected_cause (
+  mark text NOT NULL,
+  tenant text,
+  handler text NOT NULL,
+  destination text,
+  task text,
+  category text NOT NULL,
+  status integer,
+  error text,
+  location text,
+  file_length integer NOT NULL,
+  marked_at bigint NOT NULL,
+  actor text NOT NULL,
+  reason text NOT NULL,
+  CONSTRAINT expected_cause_pkey PRIMARY KEY (mark)
+);
+
+CREATE INDEX expected_cause_by_handler ON expected_cause USING btree (handler, category, tenant);
 
 CREATE TABLE failing_work (
   destination text NOT NULL,

@@ -172,9 +172,12 @@ CREATE TABLE dead_letter (
   last_at        INTEGER,
   ambiguous      INTEGER NOT NULL,
   policy_version INTEGER NOT NULL,
-  died_at        INTEGER NOT NULL, acknowledged_at INTEGER,
+  died_at        INTEGER NOT NULL, acknowledged_at INTEGER, mark TEXT,
   UNIQUE (seq, generation)
 ) STRICT;
+
+CREATE INDEX dead_letter_acknowledged ON dead_letter (mark, died_at)
+  WHERE state = 'open' AND acknowledged_at IS NOT NULL;
 
 CREATE INDEX dead_letter_by_tenant ON dead_letter (tenant, dead_letter) WHERE state = 'open';
 
@@ -605,6 +608,24 @@ CREATE TRIGGER job_type_changes_registry AFTER INSERT ON event_type_use WHEN new
 BEGIN
   UPDATE ledger SET registry = random() & 0x3FFFFFFFFFFFFFFF;
 END;
+
+CREATE TABLE expected_cause (
+  mark        TEXT    PRIMARY KEY,  -- exp_...
+  tenant      TEXT,                 -- null for all tenants
+  handler     TEXT    NOT NULL,     -- from here to location, as in domain/failure_cause.py
+  destination TEXT,
+  task        TEXT,
+  category    TEXT    NOT NULL,
+  status      INTEGER,
+  error       TEXT,                 -- the filter value: - for none, and null if the handler has no exceptions
+  location    TEXT,                 -- likewise, without the line
+  file_length INTEGER NOT NULL,     -- the number of characters before the omitted line
+  marked_at   INTEGER NOT NULL,
+  actor       TEXT    NOT NULL,
+  reason      TEXT    NOT NULL
+) STRICT, WITHOUT ROWID;
+
+CREATE INDEX expected_cause_by_handler ON expected_cause (handler, category, tenant);
 
 CREATE TABLE failing_work (
   destination TEXT    NOT NULL,  -- empty for jobs without one

@@ -28,7 +28,7 @@ READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
     *("status", "status metrics", "status stats", "worker list", "worker versions", "limit list", "token list"),
     *("destination list", "destination schema list", "delivery list", "dead list", "dead count", "dead errors"),
-    *("schedule list", "schedule next", "schedule history", "worker stacks", "ledger erasures"),
+    *("schedule list", "schedule next", "schedule history", "worker stacks", "ledger erasures", "dead expected"),
     *(f"replay {name}" for name in ("list", "items", "diff", "report")),
     *(f"sweep {name}" for name in ("plan", "forecast", "list", "report", "verify", "export", "suggest", "check")),
     *(f"ledger audit {name}" for name in ("list", "export", "verify", "checkpoint")),
@@ -200,6 +200,8 @@ def check_replays(cli: Operator) -> None:
     cli("dead export --file dead.jsonl")
     cli(f"correct {dead[0]} [] --reason typo")
     cli(f"dead acknowledge {dead[1]} --reason known", yes=True)
+    cli(f"dead acknowledge {dead[1]} --expected --reason routine", yes=True)
+    cli(f"dead unmark {cli.app.dead_letters.list_expected()[0].id} --reason changed")
     cli(f"dead approve-discard {dead[1]} --reason agreed", yes=True)
     cli(f"cancel {dead[1]} --reason old", yes=True)
     cli("replay rules --approve-over 0 --reason careful")

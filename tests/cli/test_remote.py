@@ -195,7 +195,8 @@ def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     assert "1 delivery would be replayed" in remote("replay", "--status", "404").out, "and not all that are dead"
     remote.same("dead", "errors")
     assert remote("dead", "export", "--file", "dead.jsonl", "-o", "json").json["count"] == len(dead)
-    remote("dead", "acknowledge", "--status", "404", "--reason", "known", "--yes")
+    remote("dead", "acknowledge", "--status", "404", "--reason", "known", "--expected", "--yes")
+    remote("dead", "unmark", remote.same("dead", "expected")["items"][0]["id"], "--reason", "changed")
     remote("dead", "approve-discard", "--status", "404", "--reason", "agreed", "--yes")
     selection = ("--destination", "lost", "--reason", "mended", "-o", "json")
     remote("plan", "rules", "--approve-over", "0", "--reason", "be careful")

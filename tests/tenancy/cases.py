@@ -173,6 +173,7 @@ def cases(world, tenant):
         ],
         "dead_letters.export": calls_with("filters", None, *dead_filters),
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
+        "dead_letters.list_expected": [{}, {"tenant": tenant.name}],
         "dead_letters.preview": calls_with("selection", *selections),
         "recoveries.preview": calls_with(
             "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True
@@ -215,7 +216,11 @@ def cases(world, tenant):
         "releases.end": calls_with("redrive_id", tenant.running, **REASON),
         "releases.start": calls_with("redrive_id", tenant.running),
         "plans.reject": replay(**REASON),
-        "dead_letters.acknowledge": calls_with("selection", *selections, **REASON),
+        "dead_letters.acknowledge": [
+            *calls_with("selection", *selections, **REASON),
+            *calls_with("selection", *selections, expected=True, **REASON),
+        ],
+        "dead_letters.unmark": [{"cause_id": "exp_0123456789abcdef", **REASON}],
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),

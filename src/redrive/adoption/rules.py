@@ -46,7 +46,7 @@ _EXEMPT_TABLES: Final = {
     "only holds work back": "pause endpoint_quota",
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "
-    "endpoint_template event_type_use",
+    "endpoint_template event_type_use expected_cause",
     "statistics": "rejection receiver_duplicate handler_period tenant_minute worker_minute work_counter",
     "the ledger's own state": "ledger_feature schema_migration retention retention_span clock purging",
 }

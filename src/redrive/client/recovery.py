@@ -21,7 +21,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_iso
-from redrive.recovery.dead_letters import DiscardPreview
+from redrive.recovery.dead_letters import DeadLetters, DiscardPreview
 from redrive.recovery.export import ExportPage, iter_export
 from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
@@ -220,7 +220,13 @@ class RemoteDeadLetters(RemoteService):
         return decode_record(DiscardPreview, response)
 
     def acknowledge(
-        self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        actor: str = "",
+        seen: DiscardPreview | None = None,
+        expected: bool = False,
     ) -> int:
         """Mark dead letters as known, so that their alert resolves, and return the number that were not before.
 
@@ -228,7 +234,12 @@ class RemoteDeadLetters(RemoteService):
             Conflict: The selection has changed since the preview passed as ``seen``.
         """
         body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
+        if expected:  # an earlier server rejects the field
+            body["expected"] = True
         return int(self._http.acting_as(actor).post("/dead-letters/acknowledge", body)["acknowledged"])
+
+    list_expected = remote(DeadLetters.list_expected)
+    unmark = remote(DeadLetters.unmark)
 
     def approve_discard(
         self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None

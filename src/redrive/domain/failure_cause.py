@@ -20,6 +20,11 @@ def without_line(location: str) -> str:
     return _LINE.sub(" in ", location, count=1)
 
 
+def file_length(location: str) -> int:
+    """Return the number of characters before a location's line, or its whole length if it has no line."""
+    return match.start() if (match := _LINE.search(location)) else len(location)
+
+
 class FailureCause(NamedTuple):
     """The identity of a cause. Build it with :meth:`of`."""
 

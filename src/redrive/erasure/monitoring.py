@@ -11,9 +11,10 @@ from redrive.ledger.tx import Tx
 
 
 def erase_monitoring(tx: Tx, now: int, erasure: ErasureState) -> bool:
-    """Delete the tenant's statistics and the cached summaries, and redact alerts, which then resolve as usual."""
+    """Delete the tenant's statistics, expected causes and the cached summaries, and redact alerts."""
     tx.post(sql("erase_minutes"), (erasure.tenant,))
     tx.post(sql("failing_work_erase"), (erasure.tenant,))
+    tx.post(sql("expected_erase"), (erasure.tenant,))
     tx.post(sql("erase_unused_counters"))
     tx.post(sql("erase_stalls"), (json.dumps(erasure.tenant),))
     tx.post(sql("failure_snapshot_delete"))

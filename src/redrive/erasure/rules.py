@@ -59,7 +59,7 @@ STEPS: Final = (
     ErasureStep(
         "monitoring",
         monitoring.erase_monitoring,
-        "tenant_minute failing_work failure_snapshot alert_group foreign_queue",
+        "tenant_minute expected_cause failing_work failure_snapshot alert_group foreign_queue",
     ),
     ErasureStep("audit_log", _redact_audit_log, "audit"),
 )

@@ -50,10 +50,14 @@ def load_statements(dialect: Dialect) -> dict[str, str]:
     return read(files("redrive.ledger") / "sql", dialect)
 
 
-@cache
 def reason_expressions() -> dict[str, str]:
     """Return the expressions that read reason codes, by their placeholder."""
-    file = files("redrive.ledger") / "sql" / "templates" / "reason_codes.sql"
+    return _expressions("reason_codes.sql")
+
+
+@cache
+def _expressions(file_name: str) -> dict[str, str]:
+    file = files("redrive.ledger") / "sql" / "templates" / file_name
     parts = _HEADING.split(file.read_text(encoding="utf-8"))
     return {f"{{{name}}}": strip_comments(text) for name, text in zip(parts[1::3], parts[3::3], strict=True)}
 
@@ -65,7 +69,7 @@ def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
         if not file.name.endswith(".sql"):
             continue
         source = file.read_text(encoding="utf-8")
-        for placeholder, expression in reason_expressions().items():
+        for placeholder, expression in (reason_expressions() | _expressions("expected_causes.sql")).items():
             source = source.replace(placeholder, expression)
         parts = _HEADING.split(source)
         for name, only_dialect, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):

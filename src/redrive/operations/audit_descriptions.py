@@ -44,6 +44,8 @@ _TEMPLATES: Final = {
     "deliveries.retried": "requested an early retry of {}",
     "deliveries.cancelled": "cancelled {}",
     "dead.acknowledged": "acknowledged {}",
+    "dead.expected": "marked the cause {} as expected",
+    "dead.unmarked": "stopped expecting the cause {}",
     "dead.discard_approved": "approved a discard of dead letters",
     "dead.exported": "exported {} with their payloads",
     "gate.trial_requested": "requested a trial delivery to {}",

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from redrive.access import lookup
-from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
@@ -36,6 +36,7 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
+from redrive.ledger.tables.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
@@ -57,6 +58,8 @@ DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
 _APPROVED: Final = "dead.discard_approved"
 """Action of the audit entry that stores an approval. Its target is the selection's digest."""
+_MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
+"""A mark covers every event type."""
 _BATCH_SIZE: Final = 500
 """Number of dead letters changed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, Policy], EnqueueRequest | PublishRequest]
@@ -225,7 +228,13 @@ class DeadLetters:
 
     @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
     def acknowledge(
-        self, selection: Selection, *, reason: str, actor: str = "library", seen: DiscardPreview | None = None
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        actor: str = "library",
+        seen: DiscardPreview | None = None,
+        expected: bool = False,
     ) -> int:
         """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed.
 
@@ -234,16 +243,70 @@ class DeadLetters:
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             seen: Result of :meth:`preview`. Dead letters created after that preview stay unacknowledged.
+            expected: Also mark their causes as expected, so that further dead letters raise no alert unless they surge.
+                The marks cover all tenants, unless the selection names a tenant or the actor is limited to some.
 
         Returns:
             The number of dead letters that were not acknowledged before.
+
+        Raises:
+            Forbidden: ``expected`` is set, and the actor is limited to some event types.
         """
         check_reason(reason)
         check_label(actor, "actor")
+        if expected:
+            _MARKING.authorize(actor)
         current = self.preview(selection, actor=actor)
-        return self._change_audited(
-            "dead.acknowledged", acknowledge, selection, current, seen, actor=actor, reason=reason
-        )
+        all_tenants = lookup.resolve_tenants(actor, selection.filter.tenant) is None
+
+        def change(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+            count = acknowledge(tx, now, numbers)
+            if expected:
+                mark_causes(tx, now, numbers, all_tenants=all_tenants, actor=actor, reason=reason)
+            return count
+
+        return self._change_audited("dead.acknowledged", change, selection, current, seen, actor=actor, reason=reason)
+
+    @operation(Role.VIEWER, "view expected causes", BY_TENANT, get("/expected-causes", "list_expected_causes"))
+    def list_expected(self, *, tenant: str | None = None, actor: str = "library") -> Sequence[ExpectedCause]:
+        """List the causes that are marked as expected, newest first.
+
+        Args:
+            tenant: List only the marks that were made for this tenant.
+            actor: User whose permissions apply. Marks for all tenants are listed only with access to all tenants.
+        """
+        tenants = lookup.resolve_tenants(actor, tenant and check_label(tenant, "tenant"))
+        marks = self._ledger.read_sync(lambda tx: list_marks(tx, None))
+        return [mark for mark in marks if tenants is None or mark.tenant in tenants]
+
+    @operation(
+        Role.OPERATOR, "unmark expected causes", BY_TENANT, post("/expected-causes/{cause}/unmark", "unmark_cause")
+    )
+    def unmark(self, cause_id: str, *, reason: str, actor: str = "library") -> ExpectedCause:
+        """Stop expecting a cause, so that its next dead letter raises an alert. Earlier ones stay acknowledged.
+
+        Args:
+            cause_id: ID of the expected cause (``exp_...``).
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The mark as it was before its removal.
+
+        Raises:
+            NotFound: There is no such mark, or it covers a tenant to which the actor has no access.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        mark = next((mark for mark in self.list_expected(actor=actor) if mark.id == cause_id), None)
+        if mark is None:
+            hint = "to list them, run: redrive dead expected"
+            if lookup.resolve_tenants(actor) is not None:
+                hint = f"removing a mark for all tenants requires access to all tenants; {hint}"
+            raise NotFound(f"there is no expected cause {cause_id!r}", param="id", hint=hint)
+        while self._ledger.transact_sync(partial(remove_mark, mark=mark, actor=actor, reason=reason), "operator"):
+            pass
+        return mark
 
     def _change_audited(
         self,

@@ -16,7 +16,10 @@ IDLE_RECHECK_US: Final = 300 * SECOND
 
 
 class FailureCounter(Duty):
-    """Refreshes the failure snapshot. While none is needed, it waits for new work or outcomes."""
+    """Acknowledges expected dead letters, and refreshes the failure snapshot.
+
+    While no snapshot is needed, it waits for new work or outcomes.
+    """
 
     def __init__(self, ledger: Ledger, every_s: float) -> None:
         super().__init__(DutyKind.FAILURES, every_s)
@@ -40,5 +43,7 @@ class FailureCounter(Duty):
 
     def _refresh(self, stop: threading.Event) -> bool:
         from redrive.insight.failures.snapshot import refresh_snapshot
+        from redrive.ledger.tables.expected_causes import acknowledge_expected
 
+        acknowledge_expected(self._ledger, stop)
         return refresh_snapshot(self._ledger, stop)

@@ -94,7 +94,7 @@ def test_row_that_cannot_be_expired_does_not_block_others(
     with raw_connection(tmp_path) as conn:
         conn.execute(
             "INSERT INTO dead_letter SELECT NULL, seq, 0, 'open', handler, tenant, scope, destination, 'x', 'y', 0, "
-            "NULL, NULL, 0, 1, 1, NULL FROM delivery WHERE seq = 1"
+            "NULL, NULL, 0, 1, 1, NULL, NULL FROM delivery WHERE seq = 1"
         )
     time.now += DAY
     assert asyncio.run(subject.reap(10, [0.0], [JOB])).expired_ages == 1

@@ -187,6 +187,13 @@ class AcknowledgeRequest(DeadLetterFilterParams):
 
     reason: Reason
     digest: Annotated[str | None, field_doc("A discard preview's digest. Returns 409 if the selection differs.")] = None
+    expected: Annotated[
+        bool,
+        field_doc(
+            "Also mark their causes as expected, so that further dead letters raise no alert unless they surge. "
+            "The marks cover all tenants, unless `tenant` is set or the token is limited to some."
+        ),
+    ] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +207,9 @@ def acknowledge_dead_letters(caller: Caller, given: AcknowledgeRequest) -> Ackno
     """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed."""
     selected = selection(caller, given)
     preview = _unchanged_preview(caller, selected, given.digest)
-    count = caller.app.dead_letters.acknowledge(selected, reason=given.reason, actor=caller.actor, seen=preview)
+    count = caller.app.dead_letters.acknowledge(
+        selected, reason=given.reason, actor=caller.actor, seen=preview, expected=given.expected
+    )
     return AcknowledgeResponse(count)
 
 

@@ -13,7 +13,7 @@ from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
-from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
+from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
@@ -22,12 +22,14 @@ from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import event_types_text, tenants_text
-from redrive.errors import ConfigError, Conflict
+from redrive.errors import ConfigError, Conflict, NotFound
 from redrive.ledger.queries.ambiguity import attempt_evidence
+from redrive.ledger.queries.timeline import result_text
 from redrive.process.dry_run import describe_change
 
 if TYPE_CHECKING:
     from redrive.ledger.records import DeliveryView
+    from redrive.ledger.tables.expected_causes import ExpectedCause
     from redrive.recovery.dead_letters import DiscardPreview
     from redrive.recovery.preview import Selection
 
@@ -51,6 +53,15 @@ Reason = Annotated[
     typer.Option("--reason", help="Reason to record in the audit log; required without --dry-run", metavar="TEXT"),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the affected dead letters, without changing anything")]
+Expected = Annotated[
+    bool,
+    typer.Option(
+        "--expected",
+        help="Also mark their causes as expected, for all tenants or for --tenant: "
+        "further dead letters raise no alert unless they surge",
+    ),
+]
+CauseId = Annotated[str, typer.Argument(help="ID of the expected cause (exp_...)", metavar="ID")]
 
 
 def register(app: typer.Typer) -> None:
@@ -114,10 +125,12 @@ def acknowledge(
     deliveries: Ids = None,
     yes: Yes = False,
     dry_run: DryRun = False,
+    expected: Expected = False,
 ) -> int | None:
     """Mark dead letters as known, so that their alert resolves.
 
-    They stay open, and can still be recovered. Later dead letters raise a new alert.
+    They stay open, and can still be recovered. Later dead letters raise a new alert, unless you pass --expected.
+    To review or undo that option, see redrive dead expected.
 
     Example: redrive dead acknowledge --handler invoice --reason 'fix ships on Monday'
     """
@@ -126,20 +139,78 @@ def acknowledge(
     count_text, acknowledged = plural(preview.count, "dead letter"), 0
 
     def mark() -> int:
-        return session.backend().dead_letters.acknowledge(selected, reason=reason, actor=session.actor, seen=preview)
+        dead_letters = session.backend().dead_letters
+        return dead_letters.acknowledge(selected, reason=reason, actor=session.actor, seen=preview, expected=expected)
 
+    if expected and not preview.count:
+        hint = "select at least one open dead letter of the cause; to list them, run: redrive dead errors"
+        raise NotFound("no open dead letter matches, so there is no cause to mark", param="expected", hint=hint)
+    marks_text = ""
+    if expected:
+        tenant = selected.filter.tenant or session.selected_tenant
+        scope = f"tenant {tenant}" if tenant else "all tenants to which you have access"
+        marks_text = f", and expect further ones with the same causes for {scope}"
     if dry_run:
         check_change(mark)
     elif preview.count:
-        session.out.confirm(f"acknowledge {count_text}?", yes=yes)
+        session.out.confirm(f"acknowledge {count_text}{marks_text}?", yes=yes)
         acknowledged = mark()
     if not session.out.is_table:
         session.out.document({"count": preview.count, "acknowledged": acknowledged, "dry_run": dry_run})
     elif dry_run:
-        session.out.line(f"would acknowledge {count_text}")
+        session.out.line(f"would acknowledge {count_text}{marks_text}")
     else:
         session.out.line(f"acknowledged {count_text}, {acknowledged:,} for the first time")
+        if expected:
+            list_expected(session)
     return 0
+
+
+def list_expected(session: CliSession) -> int | None:
+    """List the causes that are marked as expected.
+
+    Their dead letters appear in the daily digest, and raise no alert unless they surge. To mark a cause, run
+    redrive dead acknowledge --expected.
+
+    Example: redrive dead expected
+    """
+    marks, output = session.backend().dead_letters.list_expected(actor=session.actor), session.out
+    if not output.is_table:
+        output.records([mark.as_dict() for mark in marks])
+    elif not marks:
+        output.note("no cause is marked as expected")
+    else:
+        rows = [
+            (mark.id, _describe_cause(mark), mark.tenant or "(all)", str(mark.dead_letters), mark.actor, mark.reason)
+            for mark in marks
+        ]
+        output.table(("ID", "EXPECTED CAUSE", "TENANT", "OPEN", "MARKED BY", "REASON"), rows)
+        output.note(f"to be alerted again, run: redrive dead unmark {marks[0].id} --reason ...")
+    return 0
+
+
+def unmark(session: CliSession, cause: CauseId, reason: Reason = None, dry_run: DryRun = False) -> int | None:
+    """Stop expecting a cause, so that its next dead letter raises an alert.
+
+    Its earlier dead letters stay acknowledged.
+
+    Example: redrive dead unmark exp_3f9c2a7b1d4e8f60 --reason 'addresses are validated now'
+    """
+    reason = _checked_reason(reason, dry_run=dry_run)
+
+    def remove() -> int:
+        mark = session.backend().dead_letters.unmark(cause, reason=reason, actor=session.actor)
+        if session.out.is_table:
+            session.out.line(f"no longer expected: {_describe_cause(mark)}")
+        else:
+            session.out.document(mark.as_dict())
+        return 0
+
+    return run_dry(session.out, remove) if dry_run else remove()
+
+
+def _describe_cause(mark: ExpectedCause) -> str:
+    return f"{mark.subject}: {result_text(mark.category, mark.status, mark.error, mark.location)}"
 
 
 def approve_discard(
@@ -311,6 +382,8 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
 
 group = dead.group
 command(group, "acknowledge", settings=("actor",), options=SELECTION)(acknowledge)
+command(group, "expected", settings=("actor", "tenant"))(list_expected)
+command(group, "unmark", settings=("actor", "tenant"))(unmark)
 command(group, "discard", settings=("actor",), options=SELECTION)(discard)
 command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
 register(group)

@@ -44,7 +44,7 @@ Fail = Annotated[
     typer.Option(
         "--fail",
         help="Exit with 5 if deliveries are stopped, failing, slowed, stuck, held or overloaded, "
-        "or dead letters are open and not acknowledged",
+        "or open dead letters are neither acknowledged nor expected",
     ),
 ]
 _LISTED_FAILURES = 20
@@ -107,7 +107,8 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     output.line(explanation, style="bold")
     facts = _status_rows(session, view, blocks)
     if health is not None:
-        facts += blocker_rows(health, [blocker for blocker in health.blockers if not blocker.code.is_failure])
+        listed = [blocker for blocker in health.blockers if blocker.is_expected or not blocker.code.is_failure]
+        facts += blocker_rows(health, listed)
     facts += [*_failure_rows(failures, health), *_retention_rows(session, view, retention)]
     facts += [("queue", queue.summary) for queue in queues if queue is not headline_queue]
     output.print_fields(facts)
@@ -157,9 +158,10 @@ def _format_handlers(names: list[str], limit: int = 8) -> str:
 
 def _failure_rows(report: FailureReport, health: HealthReport | None) -> list[tuple[str, str]]:
     """Return a (label, text) row for each failure group, except those that retries will probably resolve."""
-    are_acknowledged = health is not None and any(
-        (total.code, total.severity) == (BlockerCode.DEAD_LETTERS, BlockerSeverity.INFO) for total in health.totals
-    )
+    severities = {
+        total.severity for total in (health.totals if health else ()) if total.code is BlockerCode.DEAD_LETTERS
+    }
+    are_acknowledged = severities == {BlockerSeverity.INFO}
 
     def state(group: FailureGroup) -> str:
         is_settled = are_acknowledged and group.state is FailureState.FAILING and not (group.waiting or group.blocked)

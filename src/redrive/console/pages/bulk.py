@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from starlette.responses import Response, StreamingResponse
 
+from redrive.access.lookup import resolve_tenants
 from redrive.console import filters
 from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL_S
 from redrive.console.request_context import UserContext
@@ -216,6 +217,7 @@ def _preview_dead_letters(visit: UserContext, action: str) -> Response:
             "seen": replace(preview, numbers=()),
             "groups": visit.app.operations.dead_letter_counts(selection.filter),
             "own_approval": is_same_person(visit.actor, preview.approver or ""),
+            "marks_all_tenants": resolve_tenants(visit.actor, selection.filter.tenant) is None,
             "may_approve": visit.has_role(Role.APPROVER),
             "address": visit.absolute_url(
                 visit.href("/bulk/discard", **_selection_query(visit)).removeprefix(visit.base)
@@ -252,7 +254,10 @@ def discard(visit: UserContext) -> Response:
 def acknowledge(visit: UserContext) -> Response:
     """Acknowledge the previewed dead letters."""
     selection, preview = _require_unchanged_selection(visit)
-    visit.app.dead_letters.acknowledge(selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=preview)
+    reason, expected = visit.form.get("reason", ""), "expected" in visit.form
+    visit.app.dead_letters.acknowledge(selection, reason=reason, actor=visit.actor, seen=preview, expected=expected)
+    if expected:
+        return visit.redirect("/expected")
     return _redirect_to_list(visit, "dead", acknowledged=preview.count)
 
 

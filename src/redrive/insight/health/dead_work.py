@@ -1,4 +1,4 @@
-"""Open dead letters as blockers: an incident for each cause until it is acknowledged, and one for the rest."""
+"""Open dead letters as blockers: an incident for each cause until it is acknowledged or expected."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
+from redrive.ledger.tables.expected_causes import ExpectedCause
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
@@ -59,12 +60,26 @@ class DeadGroup(NamedTuple):
 
 
 def add_dead_letters(
-    blockers: BlockerList, tx: Tx, tenant: str | None, failures: Sequence[FailureGroup], *, is_exhaustive: bool
+    blockers: BlockerList,
+    tx: Tx,
+    tenant: str | None,
+    failures: Sequence[FailureGroup],
+    marks: Sequence[ExpectedCause],
+    *,
+    is_exhaustive: bool,
 ) -> set[str]:
     """Add the dead letters of one tenant or of all, and return the handlers that have unacknowledged ones.
 
     Only the newest are grouped, unless ``is_exhaustive``.
     """
+    for mark in marks:
+        if mark.oldest_at is not None:
+            scope = CauseScope(
+                "destination" if mark.destination else "handler", mark.destination or mark.handler, mark.tenant
+            )
+            describe = partial(_describe_expected, mark, tenant)
+            cause = Cause(BlockerCode.DEAD_LETTERS, INFO, scope, mark.oldest_at, describe, detail=mark.id)
+            blockers.add(cause, mark.dead_letters)
     total, oldest_at, are_acknowledged = backlog.count_dead_letters(tx, tenant)
     if oldest_at is None:
         return set()
@@ -82,7 +97,8 @@ def add_dead_letters(
             scope = CauseScope("destination", group.cause.destination, group.owner)
         count = Count(group.size, is_capped)
         tenants = [group.tenant] if group.tenant and not (is_capped or group.cause.destination) else []
-        since = f" --since {format_iso(group.failed_at)}" if has_acknowledged else ""
+        is_partly_expected = not is_capped and any(mark.cause == group.cause for mark in marks)
+        since = f" --since {format_iso(group.failed_at)}" if has_acknowledged or is_partly_expected else ""
         option = options.get(bytes(group.newest_id), RecoveryOption.NONE)
         describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, option)
         detail = str(group.cause.filters)
@@ -142,19 +158,34 @@ def _describe_group(
         subject = f"destination {group.destination_name}{of_tenant(group.owner)}"
     elif tenant:
         subject += of_tenant(tenant)
-    handler, _, _, category, status, error, _ = group.cause
-    cause = f"raised {error}" if error else describe_failure(category, status, handler)
     filters = group.cause.filters
     matching = (failure for failure in map(at_any_line, failures) if failure.filters == filters)
     commands = (failure.cancel_command or failure.recover_command for failure in matching)
     command = next(commands, None) or f"redrive recover {_options(filters)}{option}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"
+    all_tenants = " and without --tenant for all tenants" if tenant_option(tenant) and not group.owner else ""
     check = ", check that a second run is safe" if "--allow-in-doubt" in command else ""
     return Wording(
-        f"{_count_text(count)}: {subject} {cause}" + (f" at {group.location}" if group.location else ""),
-        f"acknowledge the dead letters ({acknowledge}), or fix the cause{check} and recover them",
+        f"{_count_text(count)}: {subject} {_failure_text(group.cause, group.location)}",
+        f"acknowledge the dead letters ({acknowledge}), with --expected if more are normal{all_tenants}, "
+        f"or fix the cause{check} and recover them",
         command + tenant_option(tenant) + since,
     )
+
+
+def _describe_expected(mark: ExpectedCause, tenant: str | None) -> Wording:
+    owner = tenant or mark.tenant
+    subject = mark.subject + (of_tenant(owner) if owner else "")
+    return Wording(
+        f"{_count_text(mark.dead_letters, 'expected')}: {subject} {_failure_text(mark.cause, mark.location)}",
+        "to be alerted to each new dead letter again, unmark the cause",
+        f"redrive dead unmark {mark.id} --reason changed",
+    )
+
+
+def _failure_text(cause: FailureCause, location: str | None) -> str:
+    text = f"raised {cause.error}" if cause.error else describe_failure(cause.category, cause.status, cause.handler)
+    return f"{text} at {location}" if location else text
 
 
 def _overview(summary: str, remedy: str, tenant: str | None) -> Wording:

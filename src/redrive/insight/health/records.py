@@ -60,7 +60,7 @@ class BlockerCode(enum.StrEnum):
     SLOWED = "slowed"
     """A tenant's jobs of one handler keep failing, and are spaced out until one succeeds."""
     DEAD_LETTERS = "dead_letters"
-    """Dead letters are open. They are incidents until they are acknowledged."""
+    """Dead letters are open. They are incidents until they are acknowledged, unless their cause is expected."""
 
     @property
     def is_failure(self) -> bool:
@@ -111,6 +111,12 @@ class WorkBlocker(Record):
     """The command for the remedy, without connection options."""
     delivery: str | None = None
     """The ID of the delivery that blocks the others, or of one that is blocked."""
+
+    @property
+    def is_expected(self) -> bool:
+        """Whether this reports the dead letters of a cause that is marked as expected."""
+        is_cause = self.code is BlockerCode.DEAD_LETTERS and self.scope in ("handler", "destination")
+        return is_cause and self.severity is BlockerSeverity.INFO
 
     @property
     def next_step(self) -> str:

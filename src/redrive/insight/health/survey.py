@@ -52,6 +52,7 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import failing_work
+from redrive.ledger.tables.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.tx import Tx
 
 MAX_BLOCKERS: Final = 1_000
@@ -207,8 +208,10 @@ class _Survey:
         self._has_failures = bool(report.groups)
         groups = [group for group in report.groups if self._within in _scopes(group)]
         needs_waiting = False
+        marks = list_marks(self._tx, self._tenant) if report.groups or self._within == _EVERYTHING else []
+        expected = _find_expected(groups, marks)
         if self._within == _EVERYTHING:
-            handlers = add_dead_letters(self.blockers, self._tx, self._tenant, groups, is_exhaustive=for_alerts)
+            handlers = add_dead_letters(self.blockers, self._tx, self._tenant, groups, marks, is_exhaustive=for_alerts)
             dying = set() if for_alerts else handlers  # an alert reports dead work only as dead letters
             groups = [group for group in groups if group.waiting or (dying and group.handler in (None, *dying))]
             needs_waiting = WEBHOOK not in dying
@@ -216,9 +219,10 @@ class _Survey:
         latest: dict[FailureCause | str, FailureGroup] = {}
         for group in sorted(groups, key=lambda group: -group.last_seen_at):
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
-            if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
+            is_covered = _only_stops_sequences(group) or group.id in expected
+            if is_job and group.state is FailureState.FAILING and not is_covered:
                 self._add_failing_jobs(group, latest.setdefault(cause_of(group) or group.id, group).cause)
-        self._add_failing_destinations(failures, groups, needs_waiting)
+        self._add_failing_destinations(failures, groups, needs_waiting, expected)
         return report.complete and _lists_all_failing_jobs(report)
 
     def _add_failing_jobs(self, group: FailureGroup, failure: str) -> None:
@@ -268,7 +272,7 @@ class _Survey:
                     )
 
     def _add_failing_destinations(
-        self, failures: CurrentFailures, groups: list[FailureGroup], needs_waiting: bool
+        self, failures: CurrentFailures, groups: list[FailureGroup], needs_waiting: bool, expected: set[str]
     ) -> None:
         """Add each failing webhook destination, including those beyond the listed ``groups``."""
         failing = {
@@ -277,6 +281,7 @@ class _Survey:
             if failed.state is FailureState.FAILING
             and (failed.waiting or not needs_waiting)
             and destination.startswith("dst_")
+            and destination not in expected
             and destination not in self._finder.destinations  # that has a cause of its own
         }
         listed = {group.destination: group for group in reversed(groups)}
@@ -389,6 +394,18 @@ class _Survey:
             scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(gate))
             cause = Cause(BlockerCode.OVERLOAD, severity, scope, since_at, partial(wording.overload, overload))
             self.blockers.add(cause, overload.waiting)
+
+
+def _find_expected(groups: list[FailureGroup], marks: list[ExpectedCause]) -> set[str]:
+    """Return the IDs of the failing groups, and of the destinations, whose failures are expected for every tenant."""
+    covered = {(mark.cause, mark.tenant) for mark in marks}
+    expected, unexpected = set[str](), set[str]()
+    for group in groups if marks else ():
+        if group.state is FailureState.FAILING and (cause := cause_of(group)):
+            tenants = sum((cause, entry.tenant) in covered for entry in group.top_tenants)
+            is_expected = (cause, None) in covered or tenants == group.tenant_count
+            (expected if is_expected else unexpected).update({group.id, group.destination or group.id})
+    return expected - unexpected
 
 
 def _scopes(group: FailureGroup) -> tuple[Gate, ...]:

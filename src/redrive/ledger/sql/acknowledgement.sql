@@ -8,7 +8,8 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
   AND state || '' = 'open' AND coalesce(acknowledged_at, 0) = 0
 
 -- name: letters_unacknowledged
--- The newest ones by cause and line, for dead_work.DeadGroup. All customers' endpoints form one group, without a handler.
+-- The newest ones that are not expected, by cause and line, for dead_work.DeadGroup. All customers' endpoints form one
+-- group, without a handler.
 -- $1 tenant, or null for all $2 the reason that an endpoint records when its customer disables it $3 cap $4 ignored handler
 -- $5 1, or 0 to group each endpoint's dead letters by failure too
 WITH letters AS MATERIALIZED (
@@ -17,10 +18,12 @@ WITH letters AS MATERIALIZED (
          $5::integer = 1 AND handler = 'webhook'
            AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint) AS is_endpoint
   FROM (
-    SELECT * FROM (SELECT * FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
+    SELECT * FROM (SELECT * FROM {schema}.dead_letter l WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
+                     AND {matching_mark} IS NULL
                    ORDER BY died_at DESC LIMIT $3::bigint) AS of_all
     UNION ALL
-    SELECT * FROM (SELECT * FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at + 0 IS NULL AND tenant = $1::text
+    SELECT * FROM (SELECT * FROM {schema}.dead_letter l WHERE state = 'open' AND acknowledged_at + 0 IS NULL AND tenant = $1::text
+                     AND {matching_mark} IS NULL
                    ORDER BY dead_letter + 0 DESC LIMIT $3::bigint) AS of_tenant
   ) AS newest
   WHERE handler <> $4::text

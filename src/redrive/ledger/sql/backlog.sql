@@ -203,13 +203,19 @@ SELECT handler, min(at) FROM (
 ) AS finishes GROUP BY handler
 
 -- name: backlog_dead_letters
--- A capped count of the open dead letters and the earliest of those counted, without the endpoints that their customers
--- have disabled. $1 tenant, or null for all $2 the reason code that such an endpoint records $3 cap
+-- A capped count of the open dead letters and the earliest of those counted, without expected causes and the endpoints
+-- that their customers have disabled. $1 tenant, or null for all $2 the reason code that such an endpoint records $3 cap
 -- The last column counts those that a user has acknowledged. A migration acknowledges with the time 0.
 SELECT count(*), min(died_at), count(nullif(acknowledged_at, 0)) FROM (
   SELECT died_at, acknowledged_at FROM (
-    SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND $1::text IS NULL
-    UNION ALL SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter WHERE state = 'open' AND tenant = $1::text
+    SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter
+    WHERE state = 'open' AND acknowledged_at IS NOT NULL AND mark IS NULL AND $1::text IS NULL
+    UNION ALL
+    SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter l
+    WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL AND {matching_mark} IS NULL
+    UNION ALL
+    SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter l
+    WHERE state = 'open' AND tenant = $1::text AND CASE WHEN acknowledged_at IS NULL THEN {matching_mark} ELSE mark END IS NULL
   ) AS letters
   WHERE destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND {destination_code} = $2::text)
   LIMIT $3::bigint

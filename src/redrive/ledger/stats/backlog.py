@@ -329,7 +329,7 @@ def last_finishes(tx: Tx, now: int) -> dict[str, int]:
 def count_dead_letters(tx: Tx, tenant: str | None) -> tuple[Count, int | None, bool]:
     """Return the number and age of the open dead letters, and whether users are known to have acknowledged them all.
 
-    Those of endpoints that customers disabled are left out.
+    Those of expected causes, and of endpoints that customers disabled, are left out.
     """
     count, died_at, acknowledged = tx.rows(
         sql("backlog_dead_letters"), (tenant, ReasonCode.CUSTOMER.value, _MAX_COUNTED + 1)

@@ -1,0 +1,158 @@
+"""The causes that operators have marked as expected, and the dead letters that each mark covers."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from redrive.domain.failure_cause import ABSENT, FailureCause, file_length
+from redrive.domain.identity import derive_id
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.records import Count, Record
+from redrive.ledger.statements import ALL_ROWS, sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.audit_tenants import NO_TENANT
+from redrive.ledger.tx import Tx, int_array
+
+MAX_COUNTED: Final = 10_000
+BATCH_SIZE: Final = 500
+"""Number of dead letters changed per transaction."""
+_TURN_S: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExpectedCause(Record):
+    """A cause whose dead letters raise no alert unless they surge."""
+
+    id: str
+    """An ID (``exp_...``) that depends only on the cause and the tenant."""
+    tenant: str | None
+    """The tenant that the mark covers, or None for all tenants."""
+    handler: str
+    destination: str | None
+    """The destination's ID, for a webhook."""
+    destination_name: str | None
+    task: str | None
+    """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures are imported or captured."""
+    category: str
+    status: int | None
+    error: str | None
+    location: str | None
+    """The file and function that raise the error, such as ``shop/billing.py in charge``."""
+    marked_at: int
+    actor: str
+    reason: str
+    dead_letters: Count
+    """Number of open dead letters that the mark covers."""
+    oldest_at: int | None
+    """When the oldest of those was dead-lettered."""
+
+    @property
+    def cause(self) -> FailureCause:
+        """The identity of the cause."""
+        return FailureCause(
+            self.handler, self.destination, self.task, self.category, self.status, self.error, self.location
+        )
+
+    @property
+    def subject(self) -> str:
+        """The subject in words: ``handler mail``, ``task shop.charge`` or ``destination crm``."""
+        if self.destination:
+            return f"destination {self.destination_name or self.destination}"
+        return f"task {self.task}" if self.task else f"handler {self.handler}"
+
+    @property
+    def filters(self) -> dict[str, str | int]:
+        """The search filters that select the cause's deliveries."""
+        return self.cause.filters | ({} if self.tenant is None else {"tenant": self.tenant})
+
+
+def list_marks(tx: Tx, tenant: str | None) -> list[ExpectedCause]:
+    """Return every mark or, with only its own dead letters counted, those that cover a tenant. The newest is first."""
+    rows = tx.rows(sql("expected_list"), (tenant, MAX_COUNTED + 1))
+    counts = tx.rows(sql("expected_counts"), (tenant, MAX_COUNTED + 1)) if rows else []
+    is_capped = sum(count for _, count, _ in counts) > MAX_COUNTED
+    others = {mark: (count, oldest_at) for mark, count, oldest_at in counts}
+    marks = []
+    for row in rows:
+        mark, owner, handler, destination, task, category, status, error, location = row[:9]
+        name, marked_at, actor, reason, count, oldest_at = row[9:]
+        other_count, other_oldest_at = others.get(mark, (0, None))
+        count += other_count
+        marks.append(
+            ExpectedCause(
+                id=mark,
+                tenant=owner,
+                handler=handler,
+                destination=destination,
+                destination_name=name,
+                task=task,
+                category=category,
+                status=status,
+                error=None if error == ABSENT else error,
+                location=None if location == ABSENT else location,
+                marked_at=marked_at,
+                actor=actor,
+                reason=reason,
+                dead_letters=Count(min(count, MAX_COUNTED), is_capped or count > MAX_COUNTED),
+                oldest_at=min(filter(None, (oldest_at, other_oldest_at)), default=None),
+            )
+        )
+    return marks
+
+
+def mark_causes(tx: Tx, now: int, numbers: Sequence[int], *, all_tenants: bool, actor: str, reason: str) -> None:
+    """Mark the causes of some locked dead letters as expected, for their own tenants or for all."""
+    rows = {}
+    for *failure, tenant in tx.rows(sql("expected_examples"), (int_array(tx, numbers),)):
+        cause = FailureCause.of(*failure)
+        owner = None if all_tenants and cause.destination is None else tenant  # a destination belongs to one tenant
+        mark = "exp_" + derive_id("expected", json.dumps([owner, *cause]))[:8].hex()
+        rows[mark] = owner, cause, file_length(failure[-1] or "")
+    for mark, (owner, cause, length) in sorted(rows.items()):
+        filters = cause.filters
+        values = (*cause[:5], filters.get("error"), filters.get("location"), length, now, str(actor), reason)
+        if tx.run(sql("expected_insert"), (mark, owner, *values)):
+            after = json.dumps({**filters, "tenant": owner})
+            append_audit(tx, now, actor, "dead.expected", mark, reason, None, after, tenant=owner or NO_TENANT)
+    tx.run(sql("expected_acknowledge"), (int_array(tx, numbers), now))
+
+
+def remove_mark(tx: Tx, now: int, mark: ExpectedCause, *, actor: str, reason: str) -> bool:
+    """Turn a batch of a mark's dead letters into ordinary acknowledged ones, and return whether more remain.
+
+    The last batch deletes the mark.
+    """
+    rows = tx.rows(sql("expected_acknowledged"), (mark.id, BATCH_SIZE))
+    if len(rows) < BATCH_SIZE:
+        rows += tx.rows(sql("expected_unacknowledged"), (mark.id, BATCH_SIZE))
+    _update(tx, now, "expected_release", [number for (number,) in rows])
+    if len(rows) >= BATCH_SIZE:
+        return True
+    if tx.run(sql("expected_delete"), (mark.id,)):
+        before = json.dumps({**mark.filters, "tenant": mark.tenant})
+        append_audit(tx, now, actor, "dead.unmarked", mark.id, reason, before, tenant=mark.tenant or NO_TENANT)
+    return False
+
+
+def acknowledge_expected(ledger: Ledger, stop: threading.Event) -> None:
+    """Acknowledge the dead letters that marks cover, in one worker at a time. Blocks."""
+    if not (
+        ledger.peek_sync(lambda tx: tx.rows(sql("expected_in_use"))) and try_acquire_turn(ledger, "expected", _TURN_S)
+    ):
+        return
+    rows = ledger.read_sync(lambda tx: tx.rows(sql("expected_unacknowledged"), (None, ALL_ROWS)))
+    for first in range(0, len(rows), BATCH_SIZE):
+        if not stop.is_set():
+            numbers = [number for (number,) in rows[first : first + BATCH_SIZE]]
+            ledger.transact_sync(partial(_update, statement="expected_acknowledge", numbers=numbers), "maintenance")
+
+
+def _update(tx: Tx, now: int, statement: str, numbers: Sequence[int]) -> None:
+    tx.rows(sql("letters_lock"), (int_array(tx, numbers),))
+    tx.run(sql(statement), (int_array(tx, numbers), now))
