@@ -4,11 +4,13 @@ import asyncio
 import itertools
 import json
 import shlex
+import threading
 from functools import partialmethod
 
 import pytest
 from tests.alerts.rig import survey_after
-from tests.support.cli_rig import ok
+from tests.support.cli_rig import ok, run
+from tests.support.failing_jobs import BUG
 from tests.support.reads_support import BUSY, OK, REFUSED
 
 from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
@@ -16,6 +18,7 @@ from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import sql
 from redrive.recovery.preview import Selection
+from redrive.runtime.expected_causes import review_expected_causes
 from redrive.testing import Clock
 from redrive.worker.lanes import Lanes
 from redrive.worker.tally import WorkerStatistics
@@ -101,6 +104,55 @@ def test_acknowledged_dead_letters_surge_and_the_alert_resolves_after_the_last(m
     mailer.app.dead_letters.acknowledge(Selection(), reason="known")
     assert sorted(mailer.news()) == ["resolved", "surge"]
     assert mailer.news("10m") + mailer.news() == ["resolved"]
+
+
+def test_expected_cause_appears_only_in_the_digest_until_it_surges(mailer, monkeypatch):
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=mailer.clock))  # for the CLI
+
+    def status():
+        review_expected_causes(mailer.app.ledger, threading.Event())
+        return run("--ledger", mailer.app.url, "status", "--fail").code
+
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    assert mailer.news() + mailer.news() == ["resolved"]
+    mailer.send(TENANTS * 2)
+    mailer.send(["tenant9"], REFUSED)
+    assert (mailer.news(), status(), mailer.news("12h")) == ([], 0, ["digest"])
+    assert [(entry["code"], entry["waiting"]["count"]) for entry in mailer.notices[-1]["blockers"]] == [("dead_letters", 4)]
+
+    mailer.send(TENANTS, REFUSED)
+    assert (status(), mailer.news(), mailer.news()) == (5, ["surge"], [])
+    mailer.send(TENANTS)
+    assert (mailer.news("20m") + mailer.news(), status()) == (["resolved"], 0)
+
+
+@sqlite_only
+def test_outage_with_retries_of_an_expected_cause_is_announced_before_its_jobs_die(mailer):
+    mailer.send(TENANTS * 5)
+    mailer.app.enqueue("mail", key="once", policy=Policy(max_attempts=1), allow_unknown=True)
+    asyncio.run(mailer._attempt(BUG))
+    mailer.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    codes = mailer.news("1h")
+    for _ in range(5):
+        mailer.send(TENANTS[:10], BUG)
+        codes += mailer.news()
+    assert codes == ["surge"]
+    review_expected_causes(mailer.app.ledger, threading.Event())
+    assert "failing" in [blocker.code for blocker in mailer.app.insight.health().problems]
+
+
+@sqlite_only
+def test_surge_of_one_tenants_expected_failures_is_no_incident_for_another(mailer):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    for _ in range(6):
+        mailer.send(TENANTS[:6])
+        mailer.send(["tenant7"] * 3, REFUSED)
+        mailer.clock.advance("100s")
+    review_expected_causes(mailer.app.ledger, threading.Event())
+    reports = [mailer.app.insight.health(tenant=tenant) for tenant in (None, "tenant7", "tenant1")]
+    assert [report.healthy for report in reports] == [False, False, True]
 
 
 def test_one_tenants_cluster_is_no_surge_but_its_outage_is(mailer):

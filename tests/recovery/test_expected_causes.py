@@ -20,6 +20,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import backlog
 from redrive.ledger.tables import expected_causes
 from redrive.recovery.preview import Selection
+from redrive.runtime.expected_causes import review_expected_causes
 
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, location="shop.py:4 in bill")
 JOBS = Selection(DeadLetterFilter(handler="job"))
@@ -44,7 +45,7 @@ def dead_blockers(rig, tenant=None):
 
 def maintain(rig):
     rig.desk.pass_time(MINUTE)
-    expected_causes.acknowledge_expected(rig.app.ledger, threading.Event())
+    review_expected_causes(rig.app.ledger, threading.Event())
 
 
 def test_expected_cause_is_only_info_at_any_line_until_it_is_unmarked(rig, monkeypatch):

@@ -139,7 +139,9 @@ class _Observation(NamedTuple):
 
 def _find_surges(tx: Tx, stored: _StoredAlerts, report: HealthReport) -> Incidents:
     now = report.now_at
-    incidents = [blocker for blocker in report.blockers if blocker.severity is BlockerSeverity.INCIDENT]
+    incidents = [
+        blocker for blocker in report.blockers if blocker.severity is BlockerSeverity.INCIDENT or blocker.is_expected
+    ]
     finder = SurgeFinder(tx, now, incidents, min(stored.searched_at or now, now))
     has_failures = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or any(
         incident.code is BlockerCode.FAILING for incident in incidents

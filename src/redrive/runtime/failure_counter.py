@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import threading
+from functools import partial
 from typing import Final
 
 from redrive.domain.units import SECOND
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.maintenance import DutyResult, in_thread
 
 IDLE_RECHECK_US: Final = 300 * SECOND
 """Time after which an idle worker measures a small backlog again, in case it has missed a change."""
+_EXPECTED_TURN_S: Final = 60.0
 
 
 class FailureCounter(Duty):
-    """Acknowledges expected dead letters, and refreshes the failure snapshot.
+    """Refreshes the failure snapshot, and reviews the expected causes.
 
-    While no snapshot is needed, it waits for new work or outcomes.
+    While neither is needed, it waits for new work or outcomes.
     """
 
     def __init__(self, ledger: Ledger, every_s: float) -> None:
@@ -37,13 +41,21 @@ class FailureCounter(Duty):
         now = self._ledger.estimate()
         if final or self._has_activity or now >= self._recheck_at:
             self._has_activity, self._recheck_at = False, 0
-            if await in_thread(self._refresh, reuse=True)():
+            if await in_thread(partial(self._refresh, final), reuse=True)():
                 self._recheck_at = now + IDLE_RECHECK_US
         return IDLE
 
-    def _refresh(self, stop: threading.Event) -> bool:
+    def _refresh(self, final: bool, stop: threading.Event) -> bool:
         from redrive.insight.failures.snapshot import refresh_snapshot
-        from redrive.ledger.tables.expected_causes import acknowledge_expected
 
-        acknowledge_expected(self._ledger, stop)
-        return refresh_snapshot(self._ledger, stop)
+        is_small = refresh_snapshot(self._ledger, stop)
+        return self._review_expected(final, stop) and is_small
+
+    def _review_expected(self, final: bool, stop: threading.Event) -> bool:
+        """Review the expected causes in one worker at a time, and return whether no further review is needed."""
+        if not self._ledger.peek_sync(lambda tx: tx.rows(sql("expected_in_use"))):
+            return True
+        from redrive.runtime.expected_causes import review_expected_causes
+
+        has_turn = final or try_acquire_turn(self._ledger, "expected causes", _EXPECTED_TURN_S)
+        return has_turn and not review_expected_causes(self._ledger, stop)

@@ -68,7 +68,7 @@ def add_dead_letters(
     *,
     is_exhaustive: bool,
 ) -> set[str]:
-    """Add the dead letters of one tenant or of all, and return the handlers that have unacknowledged ones.
+    """Add the dead letters of one tenant or of all, and return the handlers for which they are an incident.
 
     Only the newest are grouped, unless ``is_exhaustive``.
     """
@@ -78,11 +78,19 @@ def add_dead_letters(
                 "destination" if mark.destination else "handler", mark.destination or mark.handler, mark.tenant
             )
             describe = partial(_describe_expected, mark, tenant)
-            cause = Cause(BlockerCode.DEAD_LETTERS, INFO, scope, mark.oldest_at, describe, detail=mark.id)
+            cause = Cause(
+                BlockerCode.DEAD_LETTERS,
+                INCIDENT if mark.surging_since_at else INFO,
+                scope,
+                mark.oldest_at,
+                describe,
+                detail=mark.id,
+            )
             blockers.add(cause, mark.dead_letters)
     total, oldest_at, are_acknowledged = backlog.count_dead_letters(tx, tenant)
+    surging = {mark.handler for mark in marks if mark.surging_since_at}
     if oldest_at is None:
-        return set()
+        return surging
     everything = CauseScope("all") if tenant is None else CauseScope("tenant", tenant, tenant)
     cap = sys.maxsize if is_exhaustive else MAX_READ
     groups = _read_groups(tx, tenant, cap, merge_endpoints=True)
@@ -110,7 +118,7 @@ def add_dead_letters(
         describe = partial(_overview, _count_text(count, "other open" if groups else "open"), "see why", tenant)
         severity = INFO if are_acknowledged else WARNING
         blockers.add(Cause(BlockerCode.DEAD_LETTERS, severity, everything, oldest_at, describe), count)
-    return {group.cause.handler or WEBHOOK for group in groups}
+    return surging | {group.cause.handler or WEBHOOK for group in groups}
 
 
 def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup]) -> set[str]:
@@ -176,8 +184,13 @@ def _describe_group(
 def _describe_expected(mark: ExpectedCause, tenant: str | None) -> Wording:
     owner = tenant or mark.tenant
     subject = mark.subject + (of_tenant(owner) if owner else "")
+    summary = f"{_count_text(mark.dead_letters, 'expected')}: {subject} {_failure_text(mark.cause, mark.location)}"
+    if mark.surging_since_at:
+        since = format_iso(mark.surging_since_at)
+        command = f"redrive recover {_options(mark.cause.filters)}{tenant_option(owner)} --since {since}"
+        return Wording(f"{summary}, and failures have surged", "fix the cause, then recover the dead letters", command)
     return Wording(
-        f"{_count_text(mark.dead_letters, 'expected')}: {subject} {_failure_text(mark.cause, mark.location)}",
+        summary,
         "to be alerted to each new dead letter again, unmark the cause",
         f"redrive dead unmark {mark.id} --reason changed",
     )

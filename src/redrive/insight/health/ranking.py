@@ -9,7 +9,14 @@ from typing import Final
 
 from redrive.domain.identity import derive_id
 from redrive.insight.health.causes import Cause, CauseScope, gate_of, sole_tenant
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport, WorkBlocker
+from redrive.insight.health.records import (
+    BlockerCode,
+    BlockerSeverity,
+    BlockerTotal,
+    HealthReport,
+    WorkBlocker,
+    is_expected_failure,
+)
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Count
 
@@ -64,7 +71,11 @@ class BlockerList:
 
         entries.sort(key=rank)
         listed = [
-            entry for entry in entries[:limit] if entry.severity is BlockerSeverity.INCIDENT or not incidents_only
+            entry
+            for entry in entries[:limit]
+            if entry.severity is BlockerSeverity.INCIDENT
+            or not incidents_only
+            or is_expected_failure(entry.cause.code, entry.severity, entry.cause.scope.kind)
         ]
         if self._names is not None:
             self._names.load(gate_of(entry.cause.scope) for entry in listed if entry.cause.scope.kind == "destination")

@@ -84,6 +84,11 @@ class BlockerSeverity(enum.StrEnum):
     """The operator has nothing to do, as when a customer has disabled its own endpoint."""
 
 
+def is_expected_failure(code: BlockerCode, severity: BlockerSeverity, scope: str) -> bool:
+    """Return whether a kind of blocker belongs to a cause that is marked as expected."""
+    return code.is_failure and severity is BlockerSeverity.INFO and scope in ("handler", "destination")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkBlocker(Record):
     """One reason that work is not moving. The wording of its texts may change between releases."""
@@ -114,9 +119,8 @@ class WorkBlocker(Record):
 
     @property
     def is_expected(self) -> bool:
-        """Whether this reports the dead letters of a cause that is marked as expected."""
-        is_cause = self.code is BlockerCode.DEAD_LETTERS and self.scope in ("handler", "destination")
-        return is_cause and self.severity is BlockerSeverity.INFO
+        """Whether this reports the dead letters or retries of a cause that is marked as expected."""
+        return is_expected_failure(self.code, self.severity, self.scope)
 
     @property
     def next_step(self) -> str:

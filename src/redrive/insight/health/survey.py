@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -82,7 +83,7 @@ def survey_health(
         tenant: Survey only this tenant's work, and reveal nothing about other tenants.
         within: Survey only the work in this limit scope.
         limit: Maximum number of blockers to describe.
-        incidents_only: Describe only incidents. The totals still count every blocker.
+        incidents_only: Describe only incidents and expected failures. The totals still count every blocker.
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
         for_alerts: Read every unacknowledged dead letter, skip slowed tenants, and count only waiting work as failing.
@@ -209,6 +210,8 @@ class _Survey:
         groups = [group for group in report.groups if self._within in _scopes(group)]
         needs_waiting = False
         marks = list_marks(self._tx, self._tenant) if report.groups or self._within == _EVERYTHING else []
+        if for_alerts:  # alerts report each surge themselves
+            marks = [replace(mark, surging_since_at=None) for mark in marks]
         expected = _find_expected(groups, marks)
         if self._within == _EVERYTHING:
             handlers = add_dead_letters(self.blockers, self._tx, self._tenant, groups, marks, is_exhaustive=for_alerts)
@@ -219,13 +222,13 @@ class _Survey:
         latest: dict[FailureCause | str, FailureGroup] = {}
         for group in sorted(groups, key=lambda group: -group.last_seen_at):
             is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
-            is_covered = _only_stops_sequences(group) or group.id in expected
-            if is_job and group.state is FailureState.FAILING and not is_covered:
-                self._add_failing_jobs(group, latest.setdefault(cause_of(group) or group.id, group).cause)
+            if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
+                failure = latest.setdefault(cause_of(group) or group.id, group).cause
+                self._add_failing_jobs(group, failure, is_expected=group.id in expected)
         self._add_failing_destinations(failures, groups, needs_waiting, expected)
         return report.complete and _lists_all_failing_jobs(report)
 
-    def _add_failing_jobs(self, group: FailureGroup, failure: str) -> None:
+    def _add_failing_jobs(self, group: FailureGroup, failure: str, *, is_expected: bool) -> None:
         """Add a group to the blocker of its cause, which has a group for each line. ``failure`` names the latest."""
         subject, command = group.subject, at_any_line(group).recover_command
         tenants = [] if group.more or group.tenant else [entry.tenant for entry in group.top_tenants]
@@ -233,7 +236,7 @@ class _Survey:
             subject += wording.of_tenant(tenant)
             command += "" if "tenant" in group.filters else wording.tenant_option(tenant)
         describe = partial(wording.failing, subject, failure, command, is_imported=group.is_imported)
-        severity = WARNING if self._is_paused(group) else INCIDENT
+        severity = INFO if is_expected else WARNING if self._is_paused(group) else INCIDENT
         scope = CauseScope(group.kind.value, group.name, group.tenant)
         detail = str(failure_cause.filters) if (failure_cause := cause_of(group)) else group.id
         cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=detail)
@@ -281,7 +284,6 @@ class _Survey:
             if failed.state is FailureState.FAILING
             and (failed.waiting or not needs_waiting)
             and destination.startswith("dst_")
-            and destination not in expected
             and destination not in self._finder.destinations  # that has a cause of its own
         }
         listed = {group.destination: group for group in reversed(groups)}
@@ -310,7 +312,7 @@ class _Survey:
             severity = INCIDENT if scopes.isdisjoint(self._finder.pauses.keys()) else WARNING
             cause = Cause(
                 BlockerCode.FAILING,
-                severity,
+                INFO if destination in expected else severity,
                 scope,
                 failed.since_at,
                 partial(wording.failing, subject, failure, command),
@@ -398,7 +400,7 @@ class _Survey:
 
 def _find_expected(groups: list[FailureGroup], marks: list[ExpectedCause]) -> set[str]:
     """Return the IDs of the failing groups, and of the destinations, whose failures are expected for every tenant."""
-    covered = {(mark.cause, mark.tenant) for mark in marks}
+    covered = {(mark.cause, mark.tenant) for mark in marks if not mark.surging_since_at}
     expected, unexpected = set[str](), set[str]()
     for group in groups if marks else ():
         if group.state is FailureState.FAILING and (cause := cause_of(group)):

@@ -21,6 +21,7 @@ ON CONFLICT (mark) DO NOTHING
 -- $1 tenant, or null for all $2 cap
 SELECT m.mark, m.tenant, m.handler, m.destination, m.task, m.category, m.status, m.error, m.location,
        (SELECT d.name FROM {schema}.destination d WHERE d.destination_id = m.destination), m.marked_at, m.actor, m.reason,
+       m.surges,
        CASE WHEN $1::text IS NULL THEN (SELECT count(*) FROM (
          SELECT 1 FROM {schema}.dead_letter l WHERE l.state = 'open' AND l.acknowledged_at IS NOT NULL AND l.mark = m.mark
          ORDER BY l.died_at LIMIT $2::bigint) AS counted) ELSE 0 END,
@@ -41,8 +42,7 @@ SELECT CASE WHEN l.acknowledged_at IS NULL THEN {matching_mark} ELSE l.mark END,
 ) AS l GROUP BY 1
 
 -- name: expected_in_use
-SELECT 1 FROM {schema}.expected_cause
-WHERE (SELECT max(died_at) FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL) IS NOT NULL LIMIT 1
+SELECT 1 FROM {schema}.expected_cause LIMIT 1
 
 -- name: expected_unacknowledged
 -- $1 mark, or null for any $2 cap
@@ -65,6 +65,9 @@ ORDER BY died_at LIMIT $2::bigint
 -- $1 dead letters $2 now
 UPDATE {schema}.dead_letter SET mark = NULL, acknowledged_at = coalesce(acknowledged_at, $2::bigint)
 WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+
+-- name: expected_store_surges
+UPDATE {schema}.expected_cause SET surges = $2::text WHERE mark = $1::text
 
 -- name: expected_delete
 DELETE FROM {schema}.expected_cause WHERE mark = $1::text

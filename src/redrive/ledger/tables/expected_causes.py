@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import json
-import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from redrive.domain.failure_cause import ABSENT, FailureCause, file_length
 from redrive.domain.identity import derive_id
-from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, sql
 from redrive.ledger.tables.audit import append_audit
@@ -22,7 +18,6 @@ from redrive.ledger.tx import Tx, int_array
 MAX_COUNTED: Final = 10_000
 BATCH_SIZE: Final = 500
 """Number of dead letters changed per transaction."""
-_TURN_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +46,8 @@ class ExpectedCause(Record):
     """Number of open dead letters that the mark covers."""
     oldest_at: int | None
     """When the oldest of those was dead-lettered."""
+    surging_since_at: int | None
+    """The start of a current surge of the handler or destination, during which the cause is an incident."""
 
     @property
     def cause(self) -> FailureCause:
@@ -81,7 +78,7 @@ def list_marks(tx: Tx, tenant: str | None) -> list[ExpectedCause]:
     marks = []
     for row in rows:
         mark, owner, handler, destination, task, category, status, error, location = row[:9]
-        name, marked_at, actor, reason, count, oldest_at = row[9:]
+        name, marked_at, actor, reason, surges, count, oldest_at = row[9:]
         other_count, other_oldest_at = others.get(mark, (0, None))
         count += other_count
         marks.append(
@@ -101,6 +98,7 @@ def list_marks(tx: Tx, tenant: str | None) -> list[ExpectedCause]:
                 reason=reason,
                 dead_letters=Count(min(count, MAX_COUNTED), is_capped or count > MAX_COUNTED),
                 oldest_at=min(filter(None, (oldest_at, other_oldest_at)), default=None),
+                surging_since_at=_surge_start(surges, tenant),
             )
         )
     return marks
@@ -140,17 +138,30 @@ def remove_mark(tx: Tx, now: int, mark: ExpectedCause, *, actor: str, reason: st
     return False
 
 
-def acknowledge_expected(ledger: Ledger, stop: threading.Event) -> None:
-    """Acknowledge the dead letters that marks cover, in one worker at a time. Blocks."""
-    if not (
-        ledger.peek_sync(lambda tx: tx.rows(sql("expected_in_use"))) and try_acquire_turn(ledger, "expected", _TURN_S)
-    ):
-        return
-    rows = ledger.read_sync(lambda tx: tx.rows(sql("expected_unacknowledged"), (None, ALL_ROWS)))
-    for first in range(0, len(rows), BATCH_SIZE):
-        if not stop.is_set():
-            numbers = [number for (number,) in rows[first : first + BATCH_SIZE]]
-            ledger.transact_sync(partial(_update, statement="expected_acknowledge", numbers=numbers), "maintenance")
+def find_unacknowledged(tx: Tx) -> list[int]:
+    """Return the numbers of the unacknowledged dead letters that marks cover."""
+    return [number for (number,) in tx.rows(sql("expected_unacknowledged"), (None, ALL_ROWS))]
+
+
+def acknowledge(tx: Tx, now: int, numbers: Sequence[int]) -> None:
+    """Acknowledge those of some dead letters that a mark still covers."""
+    _update(tx, now, "expected_acknowledge", numbers)
+
+
+def store_surges(tx: Tx, surges: Mapping[str, Mapping[str | None, int]]) -> None:
+    """Replace some marks' surges, given as their starts by tenant. None stands for all tenants."""
+    for mark, starts in sorted(surges.items()):
+        stored = json.dumps({_tenant_hash(tenant): at for tenant, at in starts.items()})
+        tx.run(sql("expected_store_surges"), (mark, stored))
+
+
+def _tenant_hash(tenant: str | None) -> str:
+    return "" if tenant is None else derive_id("expected", tenant)[:8].hex()
+
+
+def _surge_start(stored: str, tenant: str | None) -> int | None:
+    visible = ("", _tenant_hash(tenant))
+    return min((at for key, at in json.loads(stored).items() if tenant is None or key in visible), default=None)
 
 
 def _update(tx: Tx, now: int, statement: str, numbers: Sequence[int]) -> None:

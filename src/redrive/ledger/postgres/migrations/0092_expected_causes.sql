@@ -14,7 +14,8 @@ CREATE TABLE {schema}.expected_cause (
   file_length integer NOT NULL,     -- the number of characters before the omitted line
   marked_at   bigint  NOT NULL,
   actor       text    NOT NULL,
-  reason      text    NOT NULL
+  reason      text    NOT NULL,
+  surges      text    NOT NULL DEFAULT '{}'  -- JSON: the start of each current surge, by a hash of its tenant
 );
 CREATE INDEX expected_cause_by_handler ON {schema}.expected_cause (handler, category, tenant);
 

@@ -1,0 +1,48 @@
+"""The periodic review of expected causes, which keeps the health survey cheap. It runs with or without alerts."""
+
+from __future__ import annotations
+
+import threading
+from functools import partial
+
+from redrive.alerts.surges import SurgeFinder
+from redrive.domain.handlers import ALERT
+from redrive.insight.health.records import WorkBlocker
+from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import ledger_now
+from redrive.ledger.tables import expected_causes
+from redrive.ledger.tables.expected_causes import BATCH_SIZE, ExpectedCause
+from redrive.ledger.tx import Tx
+
+
+def review_expected_causes(ledger: Ledger, stop: threading.Event) -> bool:
+    """Acknowledge the dead letters that marks cover, store which causes surge, and return whether any does. Blocks."""
+    numbers = ledger.read_sync(expected_causes.find_unacknowledged)
+    for first in range(0, len(numbers), BATCH_SIZE):
+        if stop.is_set():
+            return False
+        batch = numbers[first : first + BATCH_SIZE]
+        ledger.transact_sync(partial(expected_causes.acknowledge, numbers=batch), "maintenance")
+    surges = ledger.read_sync(lambda tx: _find_surges(tx, ledger_now(tx, ledger.estimate())))
+    if surges:
+        ledger.transact_sync(lambda tx, now: expected_causes.store_surges(tx, surges), "maintenance")
+    return any(surges.values())
+
+
+def _find_surges(tx: Tx, now: int) -> dict[str, dict[str | None, int]]:
+    """Return, for each mark that surges or did before, the start of each surge by its tenant."""
+    report = survey_health(tx, now, limit=MAX_BLOCKERS, incidents_only=True, ignored_handlers=(ALERT,))
+    finder = SurgeFinder(tx, now, report.blockers, now)
+    surges = finder.in_own_work() + finder.at_endpoints()
+    starts_by_mark = {}
+    for mark in expected_causes.list_marks(tx, None):
+        starts = {surge.tenant: surge.since_at for surge in surges if _affects(surge, mark)}
+        if starts or mark.surging_since_at:
+            starts_by_mark[mark.id] = starts
+    return starts_by_mark
+
+
+def _affects(surge: WorkBlocker, mark: ExpectedCause) -> bool:
+    subject = ("destination", mark.destination) if mark.destination else ("handler", mark.handler)
+    return (surge.scope, surge.name) == subject and (surge.tenant is None or mark.tenant in (None, surge.tenant))
