@@ -42,6 +42,7 @@ AUDIT_DETAILS = {
     "clock.repaired": "`clock` | Ledger time in microseconds",
     "dead.acknowledged": "Delivery ID or `dead letters` | The deliveries",
     "dead.confirmed dead.corrected dead.discarded": "Delivery ID or `dead letters` | The deliveries or replacement",
+    "dead.expected dead.unmarked": "ID of the expected cause | The cause and its tenant",
     "dead.exported": "`dead letters` | The filters, and the size and range of each page",
     "dead.discard_approved": "Digest of the dead letters | The selection and count",
     "deliveries.cancelled deliveries.retried": "Delivery ID or `deliveries` | The selection and count, per 1,000",

@@ -554,6 +554,7 @@ CREATE TABLE expected_cause (
   marked_at bigint NOT NULL,
   actor text NOT NULL,
   reason text NOT NULL,
+  surges text NOT NULL DEFAULT '{}'::text,
   CONSTRAINT expected_cause_pkey PRIMARY KEY (mark)
 );
 

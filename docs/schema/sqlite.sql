@@ -622,7 +622,8 @@ CREATE TABLE expected_cause (
   file_length INTEGER NOT NULL,     -- the number of characters before the omitted line
   marked_at   INTEGER NOT NULL,
   actor       TEXT    NOT NULL,
-  reason      TEXT    NOT NULL
+  reason      TEXT    NOT NULL,
+  surges      TEXT    NOT NULL DEFAULT '{}'  -- JSON: the start of each current surge, by a hash of its tenant
 ) STRICT, WITHOUT ROWID;
 
 CREATE INDEX expected_cause_by_handler ON expected_cause (handler, category, tenant);

@@ -46,7 +46,11 @@ groups:
           runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
 
       - alert: RedriveDeadLettersGrowing
-        expr: increase(redrive_dead_letters_total[1h]) > 10
+        expr: >-
+          increase(redrive_dead_letters_total[1h]) > 10
+          unless ignoring(code, severity, scope) (
+            redrive_blockers{code="dead_letters", severity="info", scope=~"handler|destination"} > 0
+            unless ignoring(severity, scope) redrive_blockers{code="dead_letters", severity="incident"} > 0)
         for: 5m
         labels: {severity: ticket}
         annotations:

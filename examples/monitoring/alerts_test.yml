@@ -195,6 +195,23 @@ tests:
               runbook: docs/reference/metrics.md#redrivedeadlettersgrowing
       - {alertname: RedriveDeadLettersGrowing, eval_time: 4h, exp_alerts: []}
 
+  - name: expected dead letters, and later an incident
+    interval: 1m
+    input_series:
+      - {series: redrive_dead_letters_total, values: "0+1x180"}
+      - {series: 'redrive_blockers{code="dead_letters", severity="info", scope="handler"}', values: "1x180"}
+      - {series: 'redrive_blockers{code="dead_letters", severity="incident", scope="all"}', values: "_x100 1x80"}
+    alert_rule_test:
+      - {alertname: RedriveDeadLettersGrowing, eval_time: 90m, exp_alerts: []}
+      - alertname: RedriveDeadLettersGrowing
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: 60 deliveries were dead-lettered in the last hour.
+              action: redrive dead count
+              runbook: docs/reference/metrics.md#redrivedeadlettersgrowing
+
   - name: pauses that were forgotten
     interval: 1m
     input_series:

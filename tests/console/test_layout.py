@@ -77,6 +77,7 @@ VIEWS: Final = {
     "result": View("/deliveries/{report}", "pre", "Show result"),
     "correction": View("/deliveries/{dead}/correct", NO_DATA),
     "errors": View("/errors?since=3h"),
+    "expected": View("/expected"),
     "batches": View("/batches"),
     "batch-failed": View("/batches/{batch}", ".figs > div"),
     "batch-members": View("/batches/{running-batch}?state=waiting", ".figs > div"),
@@ -127,6 +128,7 @@ def seed(rig: ConsoleRig) -> None:
     to_bank = rig.publish(14, "a-customer-with-a-rather-long-name")
     rig.work({"accounting": UNAUTHORISED, "crm": BUSY, "bank": INVALID})
     rig.destination("late")
+    rig.app.dead_letters.acknowledge(Selection(deliveries=to_bank[:1]), reason="old event format", expected=True)
 
     rig.desk.register("jobs", '[["mail", 1], ["report", 1]]')
     returned = Outcome(OutcomeKind.DELIVERED, Category.OK, result=EncodedResult('{"rows": 3}'))

@@ -43,6 +43,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/destinations/{id:path}/limits", {"rate": "5/s", "concurrency": ""}, Role.OPERATOR),
     ("/destinations/{id:path}/secret", {"secret": "env:PORTAL_SECRET"}, Role.ADMIN),
     ("/destinations/{id:path}/remove", {}, Role.OPERATOR),
+    ("/expected", {"id": "exp_0"}, Role.OPERATOR),
     ("/handlers/{id:path}/interrupt", {}, Role.OPERATOR),
     ("/handlers/{id:path}/pause", {}, Role.OPERATOR),
     ("/handlers/{id:path}/resume", {}, Role.OPERATOR),

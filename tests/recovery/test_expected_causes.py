@@ -15,6 +15,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import MINUTE
 from redrive.errors import Forbidden, NotFound
+from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health import dead_work
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import backlog
@@ -61,6 +62,8 @@ def test_expected_cause_is_only_info_at_any_line_until_it_is_unmarked(rig, monke
         assert (report.blockers[0].since_at, mark.id in report.blockers[0].command) == (mark.oldest_at, True)
         maintain(rig)
     assert rig.app.plans.preview(JOBS).selected == 7
+    totals, _ = rig.app.ledger.read_sync(lambda tx: CurrentFailures(tx, rig.desk.now, None).dead_letters())
+    assert {total.oldest_at for total in totals} == {rig.desk.now}  # no age for Prometheus to alert on
 
     work(rig, REJECTED, 3)
     rig.app.dead_letters.unmark(mark.id, reason="changed", actor="bob")

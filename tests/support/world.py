@@ -21,6 +21,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import DestinationSettings
@@ -47,6 +48,7 @@ class Tenant:
     failure: str
     batch: str
     member: str
+    mark: str
 
     @property
     def identifiers(self):
@@ -66,6 +68,7 @@ NOBODY = Tenant(
     f"flr_{_UNKNOWN[:16]}",
     f"bch_{_UNKNOWN}0",
     f"dlv_{_UNKNOWN}4",
+    f"exp_{'zenyth'.encode().hex():016}",
 )
 """A tenant that does not exist. Its names get the same spelling suggestions as those of zenith."""
 
@@ -109,7 +112,10 @@ class World:
         failure = app.failures.list(tenant=tenant).groups[0].id
         job = JobSpec("parse", key=f"{tenant}-file", delay="1d", policy=Policy())
         batch = app.batch([job], key=f"{tenant}-import", tenant=tenant, allow_unknown=True)
-        others = (f"{tenant}-report", failure, batch.id, next(batch.members()).delivery)
+        mark = f"exp_{tenant.encode().hex():016}"  # of a cause that has no dead letters
+        row = (mark, tenant, "parse", None, None, "rejected", None, "-", "-", 0, ledger.desk.now, "ann", "routine")
+        app.ledger.transact_sync(lambda tx, now: tx.run(sql("expected_insert"), row))
+        others = (f"{tenant}-report", failure, batch.id, next(batch.members()).delivery, mark)
         return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, *others)
 
     def _add_shop(self, folder):
@@ -155,6 +161,7 @@ class World:
                 [view for view in app.schedules.list() if view.name == tenant.schedule],
                 app.schedules.history(tenant.schedule),
                 app.batches.list(tenant=tenant.name),
+                app.dead_letters.list_expected(tenant=tenant.name),
                 app.tenant_schedules.list(tenant=tenant.name),
             ]
         )

@@ -220,7 +220,7 @@ def cases(world, tenant):
             *calls_with("selection", *selections, **REASON),
             *calls_with("selection", *selections, expected=True, **REASON),
         ],
-        "dead_letters.unmark": [{"cause_id": "exp_0123456789abcdef", **REASON}],
+        "dead_letters.unmark": [{"cause_id": tenant.mark, **REASON}],
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),

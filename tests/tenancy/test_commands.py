@@ -78,7 +78,7 @@ COMMANDS = {
     "dead correct": [f"{{dead}} null {CHANGE}"],
     "dead acknowledge": each(["{dead}", "{dead} --expected", *FILTERS], CONFIRM),
     "dead expected": [""],
-    "dead unmark": [f"exp_0123456789abcdef {CHANGE}"],
+    "dead unmark": [f"{{mark}} {CHANGE}"],
     "dead approve-discard": each(["{dead}", *FILTERS], CONFIRM),
     "dead discard": each(["{dead}", *FILTERS], CONFIRM),
     "sweep erase": ["{name}", f"{{name}} {CONFIRM}"],

@@ -130,7 +130,7 @@ CROSS JOIN json_each((
 -- $1 JSON array of seqs $2 now $3 width of a time bucket $4 failures from which a delivery counts as repeated
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
-         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at, l.mark,
          CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
          (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq) AS event_type,
          coalesce((SELECT f.ended_at FROM {schema}.attempt f WHERE f.seq = s.seq AND f.category = a.category
@@ -154,7 +154,7 @@ WITH failed AS MATERIALIZED (
            LIMIT 10000) AS behind) END AS blocked
   FROM json_array_elements_text($1::text::json) AS j (seq)
   CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
-  LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope FROM {schema}.dead_letter l
+  LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope, l.mark FROM {schema}.dead_letter l
                      WHERE s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation
                        AND l.state || '' = 'open' OFFSET 0) l ON true
   CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.event_seq FROM {schema}.delivery d
@@ -169,7 +169,8 @@ WITH failed AS MATERIALIZED (
 )
 SELECT handler, destination, tenant, category, status, error, location,
        count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
-       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated), min(died_at), max(seq), max(worker),
+       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated),
+       min(CASE WHEN mark IS NULL THEN died_at ELSE $2::bigint END), max(seq), max(worker),
        count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
@@ -182,7 +183,7 @@ GROUP BY handler, destination, tenant, category, status, error, location, task, 
 -- name: failures_count (sqlite)
 WITH failed AS MATERIALIZED (
   SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
-         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at, l.mark,
          CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
          (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq) AS event_type,
          coalesce((SELECT f.ended_at FROM attempt f WHERE f.seq = s.seq AND f.category = a.category
@@ -217,7 +218,8 @@ WITH failed AS MATERIALIZED (
 )
 SELECT handler, destination, tenant, category, status, error, location,
        count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
-       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated), min(died_at), max(seq), max(worker),
+       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated),
+       min(CASE WHEN mark IS NULL THEN died_at ELSE ?2 END), max(seq), max(worker),
        count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),

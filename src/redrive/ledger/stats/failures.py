@@ -56,6 +56,7 @@ class FailureCount(NamedTuple):
     repeated_since_at: int | None
     """First failure of the oldest one in ``repeated``."""
     oldest_dead_at: int | None
+    """For the metrics, in which the dead letters of an expected cause do not age."""
     newest_seq: int
     newest_worker: int | None
     series: tuple[int, ...]
