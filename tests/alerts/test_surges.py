@@ -119,7 +119,9 @@ def test_expected_cause_appears_only_in_the_digest_until_it_surges(mailer, monke
     mailer.send(TENANTS * 2)
     mailer.send(["tenant9"], REFUSED)
     assert (mailer.news(), status(), mailer.news("12h")) == ([], 0, ["digest"])
-    assert [(entry["code"], entry["waiting"]["count"]) for entry in mailer.notices[-1]["blockers"]] == [("dead_letters", 4)]
+    assert [(entry["code"], entry["waiting"]["count"]) for entry in mailer.notices[-1]["blockers"]] == [
+        ("dead_letters", 4)
+    ]
 
     mailer.send(TENANTS, REFUSED)
     assert (status(), mailer.news(), mailer.news()) == (5, ["surge"], [])

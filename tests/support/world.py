@@ -68,7 +68,7 @@ NOBODY = Tenant(
     f"flr_{_UNKNOWN[:16]}",
     f"bch_{_UNKNOWN}0",
     f"dlv_{_UNKNOWN}4",
-    f"exp_{'zenyth'.encode().hex():016}",
+    f"exp_{b'zenyth'.hex():016}",
 )
 """A tenant that does not exist. Its names get the same spelling suggestions as those of zenith."""
 
