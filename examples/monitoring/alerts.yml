@@ -46,7 +46,7 @@ groups:
           runbook: docs/reference/metrics.md#redriveattemptswithoutdeliveries
 
       - alert: RedriveDeadLettersGrowing
-        expr: >-
+        expr: |
           increase(redrive_dead_letters_total[1h]) > 10
           unless ignoring(code, severity, scope) (
             redrive_blockers{code="dead_letters", severity="info", scope=~"handler|destination"} > 0
