@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import re
 import shlex
+from dataclasses import replace
 from functools import partialmethod
 
 import pytest
@@ -221,6 +222,21 @@ def test_dead_notice_raises_no_alert(shop):
 
 def outcomes(notice):
     return re.findall("acknowledged|cancelled|recovered", notice["summary"])
+
+
+def test_moved_line_sends_no_notice_and_its_outcome_is_in_the_resolution(shop):
+    ids = []
+    for line in (4, 41, 4):
+        ids += shop.enqueue()
+        worker, (lease,) = shop.claim("charge")
+        outcome = replace(REFUSED, status=None, location=f"shop.py:{line} in charge")
+        asyncio.run(shop.app.ledger.close_attempts(worker, [AttemptCompletion.of(lease, outcome, 0.5, 1000)]))
+        shop.clock.advance(1)
+    assert shop.news() == [DIED]
+    shop.app.dead_letters.discard(Selection(deliveries=ids[1:2]), reason="obsolete")
+    shop.acknowledge()
+    assert shop.news() == [SETTLED]
+    assert outcomes(shop.notices[-1]) == ["acknowledged", "cancelled"]
 
 
 def test_resolution_names_the_outcomes_of_its_own_dead_letters_and_gives_no_advice(shop):

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.handlers import ALERT
 from redrive.domain.identity import derive_id, from_text, to_text
 from redrive.ledger.statements import sql
@@ -73,6 +74,7 @@ def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:
 
 
 def read_outcomes(tx: Tx, period: Sequence[int], examples: Collection[str]) -> list[str]:
-    """Return how a period's dead letters with the examples' failures were settled. This scans all dead letters."""
+    """Return how a period's dead letters with the examples' causes were settled. This scans all dead letters."""
     rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, _seqs(tx, examples))))
-    return sorted(outcome for (outcome,) in rows if outcome)
+    causes = {FailureCause.of(*failure) for _, is_example, *failure in rows if is_example}
+    return sorted({outcome for outcome, _, *failure in rows if outcome and FailureCause.of(*failure) in causes})

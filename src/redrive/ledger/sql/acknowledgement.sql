@@ -47,7 +47,7 @@ FROM grouped g LEFT JOIN {schema}.destination t ON t.destination_id = g.destinat
 ORDER BY g.newest DESC
 
 -- name: alert_dead_outcomes
--- The outcomes of a period's dead letters that have the same failure as an example.
+-- The outcomes of a period's dead letters, whether each is an example, and the arguments of FailureCause.of.
 -- $1 first death $2 last death $3 the examples' seqs
 WITH letters AS MATERIALIZED (
   SELECT l.seq, l.handler, CASE WHEN l.handler = 'webhook' THEN l.destination END AS destination, l.category, a.status,
@@ -62,9 +62,7 @@ WITH letters AS MATERIALIZED (
    AND a.fence = (SELECT max(n.fence) FROM {schema}.attempt n WHERE n.seq = l.seq AND n.generation <= l.generation)
   WHERE l.died_at BETWEEN $1::bigint AND $2::bigint
 )
-SELECT DISTINCT CASE WHEN disposition IN (2, 3) THEN 'recovered' WHEN disposition = 5 THEN 'cancelled' ELSE decision END
-FROM (SELECT disposition, decision, destination,
-             max(CASE WHEN seq = ANY (ARRAY(SELECT j.value FROM unnest($3::text::bigint[]) AS j (value))) THEN 1 END)
-               OVER (PARTITION BY handler, destination, task, category, status, error, location) AS has_example
-      FROM letters) AS marked
-WHERE has_example = 1
+SELECT DISTINCT CASE WHEN disposition IN (2, 3) THEN 'recovered' WHEN disposition = 5 THEN 'cancelled' ELSE decision END,
+       seq = ANY (ARRAY(SELECT j.value FROM unnest($3::text::bigint[]) AS j (value))),
+       handler, destination, task, category, status, error, location
+FROM letters
