@@ -44,10 +44,7 @@ def set_(
     max_waiting: Annotated[str | None, _limit_option("max_waiting")] = None,
     when_full: Annotated[str | None, _limit_option("when_full", "ACTION")] = None,
     reason: WhyNot = None,
-    exempt: Annotated[
-        bool | None,
-        typer.Option("--exempt/--no-exempt", help="Whether a named tenant or destination inherits nothing from '*'"),
-    ] = None,
+    exempt: Annotated[bool | None, typer.Option("--exempt/--no-exempt", help=LIMIT_OPTIONS["exempt"].help())] = None,
 ) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
