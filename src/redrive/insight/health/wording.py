@@ -402,8 +402,9 @@ class ScopeWording:
         oldest_at = self.oldest_start(inherited_gate(view.gate) if is_inherited else view.gate)
         oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
         usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
+        source = _source(view) if is_inherited else ""
         return Wording(
-            f"waiting for the concurrency limit of {self._names.gate(view.gate)}{_source(view) * is_inherited}: {usage}",
+            f"waiting for the concurrency limit of {self._names.gate(view.gate)}{source}: {usage}",
             "wait for the running attempts, or raise the limit",
             f"redrive limit set {self._options(view)} --concurrency {view.in_use + 1}",
         )
