@@ -6,6 +6,7 @@ import pytest
 from tests.support.fair_support import JOB, LEASE, QueueHarness
 from tests.support.reads_support import LEDGERS, POLICY, ledger_location, opened
 
+from redrive.cli.limit_checks import check_earlier_templates
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput
@@ -242,3 +243,56 @@ def test_limit_that_would_not_be_enforced_is_refused(gate, limit, param):
     with pytest.raises(InvalidInput) as error:
         gates.validate_limit(gate, limit)
     assert error.value.param == param
+
+
+def test_stored_template_can_be_raised_but_not_tightened_beside_an_older_worker(harness, queue, limits):
+    harness.change("UPDATE @worker SET version = '0.9.0'")
+    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
+    assert limits.set(EACH_TENANT, concurrency=5).concurrency == 5
+    for change in ({"concurrency": 4}, {"rate": "9/s"}, {"max_waiting": 9}):
+        with pytest.raises(Conflict):
+            limits.set(EACH_TENANT, **change)
+    assert harness.ask("SELECT feature FROM @ledger_feature") == []
+
+
+def test_earlier_template_is_reported_even_before_the_migration_until_it_ends_rollback(harness, queue):
+    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
+    harness.change("ALTER TABLE @gate RENAME COLUMN exempt TO absent")
+    (finding,) = check_earlier_templates(harness.url)
+    assert finding.advice.endswith("redrive limit clear --tenant '*'")
+    harness.change("ALTER TABLE @gate RENAME COLUMN absent TO exempt")
+    activate_stored_templates(harness.ledger)
+    assert list(check_earlier_templates(harness.url)) == []
+
+
+@pytest.mark.parametrize("rate", [None, "50/s"])
+def test_long_attempts_withdraw_the_estimate_and_date_the_limit(harness, queue, limits, rate):
+    limits.set(EACH_TENANT, concurrency=2, rate=rate)
+    harness.change("UPDATE @worker SET slots = 10")
+    add(queue, 2, "slow")
+    assert len(queue.claim(10, lease_us=HOUR).leases) == 2
+    filled_at, insight = harness.now, Insight(harness.ledger)
+    harness.pass_time(SECOND // 10)
+    add(queue, 4, "slow")
+    harness.change(
+        "INSERT INTO @worker_minute (minute, worker, claims, empty, lock_wait, attempts, busy)"
+        " VALUES (?, 1, 1, 0, 0, 1, ?)",
+        harness.now - harness.now % MINUTE,
+        SECOND // 5,
+    )
+    assert insight.why(tenant="slow").load.drain_us is not None
+    harness.pass_time(4 * MINUTE)
+    harness.change("UPDATE @worker SET seen_at = ?", harness.now)
+    explanation = insight.why(tenant="slow")
+    assert (explanation.load.drain_us, explanation.load.per_second, explanation.load.attempt_us) == (None, None, None)
+    (blocker,) = (blocker for blocker in explanation.blockers if blocker.code is BlockerCode.CONCURRENCY)
+    assert blocker.since_at == pytest.approx(filled_at, abs=SECOND // 20)
+
+
+def test_tenant_that_is_not_text_is_converted_or_refused(limits):
+    assert limits.set(Gate.for_tenant(42), concurrency=1).name == "42"
+    for name in (42, None):
+        with pytest.raises(InvalidInput):
+            limits.set(Gate(GateKind.TENANT, name), concurrency=1)
+    with pytest.raises(InvalidInput):
+        Gate.for_tenant(None, handler="export")

@@ -1,5 +1,7 @@
 """Limits named ``*`` in the CLI, the REST API, the client and the console."""
 
+import re
+import shlex
 import time
 from contextlib import closing
 
@@ -16,6 +18,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
 from redrive.rehearsal.leftovers import clean_up
 from redrive.rehearsal.names import ROUTES
@@ -210,3 +213,62 @@ def test_confined_user_sees_only_the_limits_of_its_tenant_and_their_use(rig):
     assert "gold" not in overview
     assert mentions(page_text(user, f"/destinations/{destination}"), "Concurrency 3 1", "destination *")
     assert user.get("/limits").status_code == 403
+
+
+def advice_of(check):
+    return [row["advice"] for row in run("check", "-o", "json").json["checks"] if row["check"] == check]
+
+
+def test_check_and_migrate_name_an_earlier_limit_and_check_tells_how_to_restore_rollback(rig):
+    rig.app.limits.set(EACH_TENANT, concurrency=2)
+    assert advice_of("earlier limit") == advice_of("unused feature") == []
+    rig.app.limits.clear(EACH_TENANT)
+    (advice,) = advice_of("unused feature")
+    rig.app.limits.set(EACH_TENANT, concurrency=2)
+    assert rig.desk.change(advice[advice.index("DELETE") :]) == 1
+    (advice,) = advice_of("earlier limit")
+    assert advice in " ".join(ok("ledger", "migrate").err.split())
+
+
+def test_check_gives_the_command_that_restores_an_overridden_limit(rig, tmp_path):
+    rig.app.limits.set(EACH_TENANT, concurrency=2)
+    rig.app.limits.set(GOLD, concurrency=3)
+    (tmp_path / "redrive.toml").write_text('[limits.tenant."*"]\nconcurrency = 5\n')
+    (advice,) = advice_of("overridden limit")
+    ok(*shlex.split(advice.partition("redrive ")[2]))
+    assert own_limits(rig)[EACH_TENANT] == Limit(concurrency=5)
+    assert advice_of("overridden limit") == []
+
+
+def test_listings_hide_stored_names_while_inherited_limits_are_in_use(rig):
+    rig.app.limits.set(EACH_EXPORTER, concurrency=1)
+    rig.app.limits.set(EACH_TENANT, rate="1/d", burst=2)
+    rig.app.limits.set(EACH_DESTINATION, concurrency=1)
+    rig.app.limits.set(Gate.for_tenant("gold", handler="export"), rate="1/d")
+    destination = rig.destination("portal")
+    rig.publish(2)
+    enqueue(rig, "acme", "acme", "gold", "gold")
+    assert len(rig.desk.reserve(9, routes=[("export", 1), ("webhook", 1)])) == 3
+    rig.desk.pass_time(SECOND)
+    browser, api = rig.browser("ops", Role.ADMIN), ApiRig(rig).person()
+    overview = browser.get("/?tenant=acme").text
+    assert overview.count('href="/limits?handler=') == 1
+    pages = ("/", "/?tenant=gold", "/limits", "/failures", "/workers", f"/destinations/{destination}")
+    routes = ("/limits", "/figures", "/blockers", "/why", "/why?tenant=acme", "/status", "/failures")
+    responses = [*map(browser.get, pages), *(api.ask("GET", route) for route in routes)]
+    assert {response.status_code for response in responses} == {200}
+    commands = ("limit list", "status", "status stats", "why", "why --tenant acme", "failures", "metrics")
+    results = [run(*command.split()) for command in commands]
+    assert all(result.out or result.code == 0 for result in results)
+    for text in (overview, *(response.text for response in responses), *(result.out for result in results)):
+        assert not re.search(r"[\x1e\x1f]|(%|\\u00|\\x)1[EF]", text, re.IGNORECASE)
+
+
+def test_mistaken_scopes_and_rates_are_answered_with_the_right_form(rig, tmp_path):
+    assert "wildcard" in ok("limit", "set", "--tenant", "free-*", "--concurrency", "1").err
+    with pytest.raises(InvalidInput, match="10/s"):
+        rig.app.limits.set(GOLD, rate=20)
+    gate = {"kind": "handler", "name": "export", "tenant": "*"}
+    assert mentions(str(ApiRig(rig).person().post("/limits", 422, gate=gate, concurrency=1)), '"handler": "export"')
+    (tmp_path / "redrive.toml").write_text("[limits.tenant.*]\nconcurrency = 5\n")
+    assert '"*"' in run("limit", "list").err

@@ -223,12 +223,17 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
 
 def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
     """Parse the scope of a limit or pause, such as one tenant or one destination."""
-    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS or value.keys() - _GATE_SCHEMA["properties"]:
+    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS:
         raise InvalidInput(
             f"{param} must be an object with a kind and a name",
             param=param,
             hint='for example: {"kind": "tenant", "name": "acme"}',
         )
+    if unknown := sorted(value.keys() - _GATE_SCHEMA["properties"]):
+        hint = f"valid fields: {', '.join(_GATE_SCHEMA['properties'])}"
+        if "tenant" in unknown:
+            hint = 'to limit a handler for each tenant, use {"kind": "tenant", "name": "*", "handler": "export"}'
+        raise InvalidInput(f"{param} has an unknown field {unknown[0][:50]!r}", param=param, hint=hint)
     kind, name = _GATE_KINDS[value["kind"]], value.get("name", "")
     if (handler := value.get("handler")) is not None:
         if kind is not GateKind.TENANT:

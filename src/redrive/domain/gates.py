@@ -23,6 +23,7 @@ from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.quantities import parse_rate
 from redrive.domain.units import MINUTE, Microseconds, UnitWarning, looks_like_seconds
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import InvalidInput
 
 FOREVER: Final = 2**63 - 1
@@ -105,14 +106,17 @@ class Gate(NamedTuple):
     name: str = ""
 
     @staticmethod
-    def for_tenant(tenant: str, *, handler: str | None = None) -> Gate:
+    def for_tenant(tenant: str | int, *, handler: str | None = None) -> Gate:
         """Return the scope of a tenant's deliveries, or of those of one handler. ``tenant`` can be ``*``."""
+        if not isinstance(tenant, str):
+            tenant = check_label(tenant_name(tenant), "tenant")
         return Gate(GateKind.TENANT, tenant if handler is None else f"{handler}{_PAIR_SEPARATOR}{tenant}")
 
     @property
     def handler(self) -> str | None:
         """The handler to which a tenant's scope is narrowed, if any."""
-        return self.name.rpartition(_PAIR_SEPARATOR)[0] or None if self.kind is GateKind.TENANT else None
+        is_tenant = self.kind is GateKind.TENANT and isinstance(self.name, str)  # operations reject other names
+        return self.name.rpartition(_PAIR_SEPARATOR)[0] or None if is_tenant else None
 
     @property
     def subject(self) -> str:
@@ -223,7 +227,11 @@ class Limit:
 
     def __post_init__(self) -> None:
         if not isinstance(self.rate, Rate | None):
-            raise InvalidInput("rate must be a Rate", param="rate", hint='for example Rate.parse("10/s")')
+            raise InvalidInput(
+                'rate must be a Rate, such as Rate.parse("10/s")',
+                param="rate",
+                hint='limits.set also accepts text, as in rate="10/s"',
+            )
         if not isinstance(self.exempt, bool):
             raise InvalidInput("exempt must be true or false", param="exempt")
         if self.burst is not None and self.rate is None:

@@ -20,6 +20,7 @@ _STRING_OR_COMMENT: Final = re.compile(
     r"|#[^\n]*+",
     re.DOTALL,
 )
+_UNQUOTED_STAR: Final = re.compile(r"^[ \t]*+\[limits\.[\w. -]*+\*", re.MULTILINE)
 _BRACKET_OR_DOTTED_KEY: Final = re.compile(r"[\[\]{}]|(?:\.[ \t]*+[\w-]++[ \t]*+){2,}+")
 
 
@@ -38,6 +39,8 @@ def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict
     try:
         return loads(text)
     except (ValueError, RecursionError) as error:  # also a huge integer
+        if _UNQUOTED_STAR.search(text):
+            example = '[limits.tenant."*"]'
         hint = f"check that line for stray or invisible characters, and for missing quotes, as in {example}"
         raise InvalidInput(f"{filename} is not valid TOML: {error}", hint=hint) from None
 

@@ -25,7 +25,7 @@ def describe_capacity(load: Load) -> str:
     if load.bound == Bottleneck.NO_WORKER:
         return "capacity is zero (no running worker has the handler)"
     if load.per_second is None:
-        return "capacity is not known yet (no recent attempts)"
+        return "capacity is not known yet (no comparable attempt has finished recently)"
     capacity_text = f"capacity is {rate_text(load.per_second)}"
     duration_text = "" if load.attempt_us is None else f", {format_span(load.attempt_us)} per attempt"
     if load.bound == Bottleneck.RATE:

@@ -41,6 +41,7 @@ from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
+from redrive.ledger.stats.backlog import running_groups
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
@@ -392,7 +393,9 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         reasons += [_blocker_reason(blocker) for blocker in health.problems if blocker.scope == "pool"]
     main_reason, *other_reasons = reasons
     is_measured = has_due and gate.kind is not GateKind.CREDENTIAL
-    scope_load = meter.load(gate, load.total_due(backlog)) if is_measured else None
+    scope_load = None
+    if is_measured:
+        scope_load = meter.load(gate, load.total_due(backlog), running_us=_median_running_us(tx, now, gate))
     overloads = [] if scope_load is None else _overload_reasons(meter, gate, scope_load)
     stalls = [_blocker_reason(blocker) for blocker in health.problems if blocker.code in _STALL_CODES]
     return StatusExplanation(
@@ -412,6 +415,13 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
         blockers=health.blockers,
     )
+
+
+def _median_running_us(tx: Tx, now: int, gate: Gate) -> float:
+    """Return a lower bound for the median age of a scope's running attempts, or 0 if none is running."""
+    groups = [group for group in running_groups(tx, now) if group.condition == WaitCondition.RUNNING]
+    ages_us = sorted(now - group.at for group in groups if gate in group.scopes for _ in range(group.size))
+    return ages_us[len(ages_us) // 2] if ages_us else 0
 
 
 def _scope_name(gate: Gate, names: ScopeFormatter) -> str:

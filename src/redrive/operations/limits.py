@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -15,12 +16,12 @@ from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.features import TENANT_CEILINGS
+from redrive.ledger.features import FIRST_USE_HINT, TENANT_CEILINGS
 from redrive.ledger.limits import destination_state, gate_names, gates, inheritance, service_limits
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.rollback import start_using
+from redrive.ledger.stats.rollback import count_older_workers, start_using
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -106,7 +107,7 @@ class Limits:
                     tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
                 )
             if _needs_current_workers(scope, new_limit):
-                start_using(tx, now, TENANT_CEILINGS)
+                _require_current_workers(tx, now, scope, before, new_limit)
             return gates.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
@@ -233,6 +234,34 @@ def activate_stored_templates(ledger: Ledger) -> None:
         except Conflict:
             names = ", ".join(map(str, templates))
             _log.warning("the limits of %s can be exceeded until all workers run 0.10.0 or later", names)
+
+
+def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:
+    """Return the scopes whose configured limit an operator has overridden."""
+    rows = load_rows(tx, limits._resolve_names(tx))
+    return sorted(gate for gate, row in rows.items() if row.origin == gates.OPERATOR)
+
+
+def _require_current_workers(tx: Tx, now: int, gate: Gate, old: Limit, new: Limit) -> None:
+    """Raise :class:`Conflict` if a change adds a restriction that a running worker would ignore."""
+    if old.empty or not count_older_workers(tx, now, TENANT_CEILINGS.release):
+        start_using(tx, now, TENANT_CEILINGS)
+    elif _is_tighter(new, old):
+        message = f"the limit on {gate} can only be raised or removed while workers older than 0.10.0 are running"
+        raise Conflict(message, hint=FIRST_USE_HINT)
+
+
+def _is_tighter(new: Limit, old: Limit) -> bool:
+    """Return whether any part of a limit allows less than before."""
+
+    def allowances(limit: Limit) -> list[float]:
+        rate = limit.rate
+        bucket = (rate.per_second, limit.burst or rate.default_burst) if rate else (None, None)
+        accepted = limit.max_waiting if limit.when_full is WhenFull.REFUSE else None
+        bounds = (*bucket, limit.concurrency, limit.max_waiting, accepted)
+        return [limit.exempt, *(bound or math.inf for bound in bounds)]
+
+    return any(after < before for after, before in zip(allowances(new), allowances(old), strict=True))
 
 
 def _needs_current_workers(gate: Gate, limit: Limit) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import EACH, Gate, GateKind
 from redrive.domain.handlers import is_http_job
 from redrive.domain.values import check_label, check_slug, tenant_name
 from redrive.errors import InvalidInput, NotFound
@@ -89,6 +89,8 @@ def _resolve(context: VerbContext, options: Mapping[str, Any]) -> tuple[Gate, Re
 def _report_unknown(context: VerbContext, gate: Gate, similar_name: str | None, *, ahead: bool) -> None:
     """Raise :class:`NotFound` for an unknown name, or only warn if a limit may be set ``ahead`` of its first use."""
     suggestion = "" if similar_name is None else f"did you mean {similar_name}? "
+    if ahead and EACH in gate.name and gate.kind in (GateKind.TENANT, GateKind.DESTINATION):
+        suggestion = f"Only * alone is a wildcard, so this name is taken literally. {suggestion}"
     message = f"unknown {gate.kind.label} {gate.name!r}"
     if not ahead or gate.kind is GateKind.DESTINATION:
         restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""

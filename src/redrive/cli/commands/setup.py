@@ -203,6 +203,7 @@ def migrate(
 
     Example: redrive ledger migrate --sql
     """
+    from redrive.cli.limit_checks import check_earlier_templates
     from redrive.ledger import opening
 
     if force and not finish:
@@ -210,6 +211,8 @@ def migrate(
     if for_subscriber and not sql:
         raise InvalidInput("--for-subscriber requires --sql", param="for_subscriber")
     app = session.app()
+    for finding in check_earlier_templates(app.url):
+        session.out.warn(f"{finding.value}; {finding.advice}")
     if sql:
         text = opening.migration_script(
             app.url, app.environment, finish, force, allow_published=allow_published, for_subscriber=for_subscriber
@@ -302,7 +305,12 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
     from redrive.cli.alert_checks import check_alerts, send_test_alert
-    from redrive.cli.limit_checks import check_templates
+    from redrive.cli.limit_checks import (
+        check_cleared_ceilings,
+        check_earlier_templates,
+        check_overrides,
+        check_templates,
+    )
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage, read_retention
@@ -352,8 +360,9 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_periods(retention, read_periods(app.ledger))
-            findings += check_templates(session)
+            findings += [*check_cleared_ceilings(session), *check_templates(session), *check_overrides(session)]
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
+    findings += check_earlier_templates(app.url)
     findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))

@@ -241,7 +241,7 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
         return _failures_headline(visit, found.failures, unacknowledged)
     if found.cause is OverallStatus.WAITS:
         title = f"{due_text} {_verb_for_count(due.count)} due{oldest_text}"
-        return Headline("wait", "warn", title, "The backlog is long, but it is moving.")
+        return Headline("wait", "warn", title, "The backlog is waiting for a limit or a free worker.")
     if found.cause is OverallStatus.DYING:
         title = f"Running, with {plural(found.dead, 'open dead letter')}"
         return Headline(

@@ -28,7 +28,8 @@ def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
     """Return a tenant's own and inherited limits, including those for single handlers."""
 
     def query(tx: Tx) -> list[GateView]:
-        overrides = [Gate(GateKind.TENANT, name) for (name,) in tx.rows(sql("gates_of_handlers"), (tenant,))]
+        rows = tx.rows(sql("gates_of_handlers"), (tenant,))
+        overrides = [inheritance.scope_of(Gate(GateKind.TENANT, name)) for (name,) in rows]
         handlers = sorted({gate.handler for gate in (*overrides, *inheritance.list_templates(tx)) if gate.handler})
         return gates.find_many(tx, visit.now, [Gate.for_tenant(tenant, handler=name) for name in (None, *handlers)])
 

@@ -277,7 +277,18 @@ class CauseFinder:
         for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):
             is_owned = gate.kind is GateKind.TENANT or (gate.kind is GateKind.DESTINATION and group.handler == WEBHOOK)
             for cause in self.of_scope(self.limits[gate], group.tenant if is_owned else None):
-                yield cause if group.is_due or cause.code is BlockerCode.PAUSED else cause._replace(severity=None)
+                if not (group.is_due or cause.code is BlockerCode.PAUSED):
+                    yield cause._replace(severity=None)
+                elif cause.is_inherited_limit:  # reported at once, unlike a scope's own limit
+                    yield cause._replace(since_at=self._limit_reached_at(cause, gate, group))
+                else:
+                    yield cause
+
+    def _limit_reached_at(self, cause: Cause, gate: Gate, group: BacklogGroup) -> int:
+        """Return when a group began to wait for a limit, or when the concurrency limit filled, if that was earlier."""
+        if cause.code is BlockerCode.RATE:
+            return group.at
+        return min(group.at, self.activity.last_starts.get(gate, group.at))
 
     def _of_destination(self, group: BacklogGroup) -> Iterator[Cause]:
         known = self._internal_destinations if is_http_job(group.handler) else self.destinations
@@ -339,7 +350,10 @@ class CauseFinder:
         if waited_us < (OVERDUE_US if limits else STALLED_US):
             return limits
         if limits:
-            return [cause._replace(severity=self._limit_severity(cause, group), since_at=group.at) for cause in limits]
+            return [
+                cause._replace(severity=self._limit_severity(cause, group), since_at=min(cause.since_at, group.at))
+                for cause in limits
+            ]
         if group.condition == WaitCondition.DUE:
             idle_us = self._now - max(group.at, self.activity.moved_at(group.handler))
             is_busy = idle_us < STALLED_US or self.activity.is_full(group)

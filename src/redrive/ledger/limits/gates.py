@@ -171,7 +171,7 @@ def validate_limit(gate: Gate, limit: Limit) -> None:
             f"invalid name for limit scope {gate.kind.label}: a global limit has no name, and all others need one",
             param="name",
         )
-    if gate.name:
+    if gate.kind is not GateKind.ALL:
         check_label(gate.subject, gate.kind.label)
     if gate.handler is not None and is_django_queue(check_label(gate.handler, "handler")):
         hint = "limit one of its tasks for each tenant, or the queue for all tenants together"

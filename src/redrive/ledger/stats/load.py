@@ -42,6 +42,8 @@ _SHORTER_WINDOWS_US: Final = (60_000_000, 10_000_000, 1_000_000)
 _ORDER_SKEW_US: Final = 10_000_000
 """Allowance for seq order and timestamp order diverging under concurrent transactions."""
 _FINISHED_SAMPLE_SIZE: Final = 2_000
+_MAX_OVERESTIMATE: Final = 4
+"""Factor by which estimated throughput may exceed the throughput that the running attempts suggest."""
 MAX_ROUTES: Final = ALL_ROWS
 MAX_WORKERS: Final = ALL_ROWS
 _MEASURED_KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
@@ -307,11 +309,12 @@ class LoadMeter:
             self.load_arrivals([gate], window_us)
         return self._arrivals[gate, window_us]
 
-    def load(self, gate: Gate, waiting: Count | None = None) -> Load:
+    def load(self, gate: Gate, waiting: Count | None = None, *, running_us: float = 0) -> Load:
         """Compare the arrival rate of a limit scope (``gate``), such as a tenant, with its maximum throughput.
 
         Throughput is bounded by worker slots, rate limits and concurrency limits. ``waiting`` is the number of due
-        deliveries, and is queried if it is not given.
+        deliveries, and is queried if it is not given. ``running_us`` is the typical age of the scope's running
+        attempts. The mean duration covers all scopes, so throughput is unknown if that age contradicts it.
         """
         scopes, handler = self.enclosing_scopes(gate)
         if waiting is None:
@@ -324,11 +327,16 @@ class LoadMeter:
         views = self.limits(scopes)
         rate_gate, rate = _tightest_rate(views)
         concurrency_gate, max_concurrency = _tightest_concurrency(views)
-        capacity = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, max_concurrency)
+        max_rate = None if rate is None else rate.per_second
+        capacity = fairness.capacity(slots, attempt_us, max_rate, max_concurrency)
         arrivals = self.arrival_rate(gate, self.window_us)
         recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
         offered_rate = arrivals * self.attempts_per_delivery
         is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
+        observed = fairness.capacity(slots, running_us, max_rate, max_concurrency).per_second
+        mean_us = self.attempt_us
+        if observed and not is_overloaded and observed * _MAX_OVERESTIMATE < (capacity.per_second or 0):
+            capacity, mean_us = fairness.Capacity(None, Bottleneck.UNKNOWN), None
         bottleneck = {Bottleneck.RATE: rate_gate, Bottleneck.CONCURRENCY: concurrency_gate}.get(capacity.bound)
         return Load(
             kind=gate.kind.label,
@@ -336,7 +344,7 @@ class LoadMeter:
             whose=self.names.gate(gate),
             workers=len(worker_slots),
             slots=sum(worker_slots),
-            attempt_us=None if self.attempt_us is None else round(self.attempt_us),
+            attempt_us=None if mean_us is None else round(mean_us),
             rate=None if rate is None else str(rate),
             rate_of=None if rate_gate is None else self.names.gate(rate_gate),
             concurrency=max_concurrency,
