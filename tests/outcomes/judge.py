@@ -33,22 +33,28 @@ class Alert:
     resolved_at: float = math.inf
 
 
+def group_alerts(notices):
+    """Return the alerts of these (time, notice) pairs, by ID."""
+    alerts = defaultdict(Alert)
+    for at, notice in notices:
+        if notice["status"] == "resolved":
+            alerts[notice["id"]].resolved_at = at
+        else:
+            alerts[notice["id"]].notices.append((at, notice))
+    return alerts
+
+
 class Judge:
     """``events`` are (time, job ID, ``start`` or ``ok`` or a fault). ``names`` has each flow's names in notices."""
 
     def __init__(self, scenario, events, notices, names):
         self.scenario, self.events, self.notices, self.names = scenario, events, notices, names
         self.jobs = [job for job in scenario.jobs if job.due_at < scenario.end]
-        self.histories, self.successes, self.alerts = defaultdict(list), defaultdict(list), defaultdict(Alert)
+        self.histories, self.successes, self.alerts = defaultdict(list), defaultdict(list), group_alerts(notices)
         for at, job_id, result in events:
             self.histories[job_id].append((at, result))
             if result == "ok":
                 self.successes[scenario.jobs[job_id].flow].append(at)
-        for at, notice in notices:
-            if notice["status"] == "resolved":
-                self.alerts[notice["id"]].resolved_at = at
-            else:
-                self.alerts[notice["id"]].notices.append((at, notice))
         self.harms = sorted(
             [harm for job in self.jobs for harm in self._harms_of(job)]
             + [harm for flow in scenario.flows for harm in self._stalls_of(flow)]

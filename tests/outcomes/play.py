@@ -1,6 +1,6 @@
 """``python -m tests.outcomes.play SEED URL`` prints a scenario's observations as JSON, and the worker's own errors.
 
-With ``-`` as the seed, it reads a pickled scenario from standard input.
+With ``-`` as the seed, it reads a pickled scenario, which may be a busy one, from standard input.
 """
 
 import gc
@@ -10,8 +10,8 @@ import os
 import pickle
 import sys
 
-from tests.outcomes.scenario import generate
-from tests.outcomes.simulated_time import SimulatedTime
+from tests.outcomes.scenario import Scenario, generate
+from tests.outcomes.simulated_time import SimulatedTime, SteppedTime
 
 
 def main(scenario, url):
@@ -20,9 +20,12 @@ def main(scenario, url):
     for name in ("asyncio", "redrive.worker", "redrive.alerts"):
         logging.getLogger(name).setLevel(logging.ERROR)
     logging.getLogger("redrive.repair").setLevel(logging.WARNING)
-    clock = SimulatedTime(scenario.seed)
-    from tests.outcomes.world import World
-
+    if isinstance(scenario, Scenario):
+        clock = SimulatedTime(scenario.seed)
+        from tests.outcomes.world import World
+    else:
+        clock = SteppedTime(scenario.seed)
+        from tests.outcomes.busy_world import BusyWorld as World
     return clock.loop.run_until_complete(World(scenario, url, clock).play())
 
 

@@ -28,6 +28,7 @@ class SimulatedTime(selectors.SelectSelector):
     def __init__(self, seed):
         super().__init__()
         self._elapsed_us, self._busy_turns, self._heartbeats = 0, 0, []
+        self._timers = {}
         self._job_paused = threading.Semaphore(0)
         time.monotonic = self.now
         time.clock_gettime = lambda clock: self.now() if clock >= 0 else 0.0  # a thread's CPU clock is negative
@@ -65,7 +66,13 @@ class SimulatedTime(selectors.SelectSelector):
             function()
             self.repeat(function, interval_s)
 
-        self.loop.call_later(interval_s, tick)
+        self._timers[function] = self.loop.call_later(interval_s, tick)
+
+    def forget_worker(self):
+        """End the heartbeat and the hang monitor of a worker that has stopped."""
+        self._heartbeats.clear()
+        while self._timers:
+            self._timers.popitem()[1].cancel()
 
     def _sleep(self, seconds):
         if seconds > 0 and threading.current_thread() is not threading.main_thread():
@@ -123,6 +130,32 @@ class SimulatedTime(selectors.SelectSelector):
 
         Heartbeat.start = start
         hang_monitor.start_thread = lambda run, name: self.repeat(run.__self__.run_once, hang_monitor.TICK_S)
+
+
+class SteppedTime(SimulatedTime):
+    """A clock that skips most of the time, even while work waits.
+
+    After a skip, retries and schedules look overdue until the worker has caught up. The search for incidents therefore
+    waits for :meth:`allow_survey`.
+    """
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        from redrive.worker.duties import Duty
+
+        is_allowed, run_once = asyncio.Event(), Duty.run_once
+        self.allow_survey, self._forbid_survey = is_allowed.set, is_allowed.clear
+
+        async def run_when_allowed(duty, **options):
+            if duty.kind.name == "ALERTS":
+                await is_allowed.wait()
+            return await run_once(duty, **options)
+
+        Duty.run_once = run_when_allowed
+
+    def skip_to(self, at):
+        self._forbid_survey()
+        super().skip_to(at)
 
 
 def ignore_other_processes(ledger):

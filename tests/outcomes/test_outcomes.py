@@ -1,20 +1,12 @@
 """Random faults at default settings: nothing fails silently, and no tenant's failure stops another."""
 
-import json
 import math
-import os
-import pickle
-import subprocess
-import sys
 
 import pytest
 from tests.outcomes.judge import NOTICE_WITHIN_S, Judge
-from tests.outcomes.scenario import EPOCH_S, Fault, Flow, Scenario, generate
+from tests.outcomes.observation import observe
+from tests.outcomes.scenario import Fault, Flow, Scenario, generate
 from tests.state_machine.seeds import cases
-from tests.support.services.django6 import django6_python
-from tests.support.services.needs import ROOT
-
-from redrive import Redrive
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69,)}
@@ -22,22 +14,6 @@ DEFAULT_SEEDS = {"sqlite": (7, 8, 18, 34, 41, 56, 136, 268), "postgres": (69,)}
 tenant's shorter period in 136. Seed 41 has a declared service."""
 SLOWED_POLLS_S = 40
 """The simulation polls rarely, so even an idle worker may need this long to start the first job of a type."""
-
-
-def observe(scenario, url):
-    """Play the scenario in a process of its own, whose clocks and Django settings it can replace."""
-    with Redrive(url, clock=lambda: EPOCH_S * 10**6) as app:
-        app.init()
-    interpreter = django6_python() if scenario.way == "django" else sys.executable
-    command = [interpreter, "-m", "tests.outcomes.play", "-", url]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
-    environment["PYTHONHASHSEED"] = "0"  # which rules out the fork server
-    process = subprocess.run(
-        command, cwd=ROOT, env=environment, capture_output=True, input=pickle.dumps(scenario), timeout=900, check=False
-    )
-    if process.returncode or process.stderr:
-        pytest.fail(f"{scenario}\n{process.stderr.decode()[-3000:]}", pytrace=False)
-    return json.loads(process.stdout)
 
 
 def assert_no_violations(scenario, url):

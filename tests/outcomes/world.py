@@ -18,17 +18,42 @@ from redrive.webhooks.observation import Response
 from redrive.webhooks.sender import Sender
 
 
-class World:
+class Receivers:
+    """Answers this process's HTTP requests, none of which reaches a socket."""
+
+    def __init__(self, clock):
+        self.clock, self.notices, self._receivers = clock, [], {}
+        Sender.send = self._send
+
+    def serve(self, path, respond):
+        """Register a receiver, and return its URL."""
+        self._receivers[path.encode()] = respond
+        return f"https://127.0.0.1{path}"
+
+    def serve_alerts(self):
+        return self.serve("/alerts", self._receive_notice)
+
+    async def _send(self, request):
+        if request.on_send:
+            request.on_send()
+        head, _, body = request.wire().partition(b"\r\n\r\n")
+        return await self._receivers[head.split()[1]](body, request.timeouts.first_byte)
+
+    async def _receive_notice(self, body, timeout_s):
+        self.notices.append((self.clock.now(), json.loads(body)))
+        return Response(204)
+
+
+class World(Receivers):
     def __init__(self, scenario, url, clock):
-        self.scenario, self.url, self.clock = scenario, url, clock
-        self._events, self._notices, self._receivers = [], [], {}
-        Sender.send = self._send  # no request reaches a socket
+        super().__init__(clock)
+        self.scenario, self.url, self._events = scenario, url, []
         loopback = AddressPolicy.build(["127.0.0.1/32"])
-        self.app = (_django_app if scenario.way == "django" else _plain_app)(
+        self.app = (_django_app if scenario.way == "django" else plain_app)(
             url,
             clock=clock.unix_us,
             random=random.Random(scenario.seed).random,
-            alerts=self.serve("/alerts", self._receive_notice),
+            alerts=self.serve_alerts(),
             secret_keys=os.urandom(32).hex(),
             address_policy=loopback,
             **_driver_class(scenario.way).app_options(),
@@ -36,11 +61,6 @@ class World:
         self.app.endpoint_address_policy = loopback
         ignore_other_processes(self.app.ledger)
         self._drivers = {way: _driver_class(way)(self) for way in sorted({flow.way for flow in scenario.flows})}
-
-    def serve(self, path, respond):
-        """Register a receiver, and return its URL."""
-        self._receivers[path.encode()] = respond
-        return f"https://127.0.0.1{path}"
 
     def start_attempt(self, job_id):
         """Record a start. Return the attempt's fault or None, and its duration in seconds."""
@@ -63,7 +83,7 @@ class World:
                 assert not worker.done(), worker.result()
                 action()
         names = {str(flow): self._drivers[flow.way].names(flow) for flow in self.scenario.flows}
-        return {"events": self._events, "notices": self._notices, "names": names}
+        return {"events": self._events, "notices": self.notices, "names": names}
 
     def _actions(self):
         batches = defaultdict(list)
@@ -90,22 +110,12 @@ class World:
             case "acknowledge":
                 self.app.dead_letters.acknowledge(Selection(), reason="known")
 
-    async def _send(self, request):
-        if request.on_send:
-            request.on_send()
-        head, _, body = request.wire().partition(b"\r\n\r\n")
-        return await self._receivers[head.split()[1]](body, request.timeouts.first_byte)
-
-    async def _receive_notice(self, body, timeout_s):
-        self._notices.append((self.clock.now(), json.loads(body)))
-        return Response(204)
-
 
 def _driver_class(way):
     return resolve_name(f"tests.outcomes.{WAYS[way].driver}")
 
 
-def _plain_app(url, **options):
+def plain_app(url, **options):
     if not url.startswith("sqlite"):
         url += ("&" if "?" in url else "?") + "notify=off"  # the listener is a free-running thread
     return Redrive(url, **options)

@@ -1,0 +1,26 @@
+"""Faults in a busy background: each is announced promptly, and the background itself is almost silent.
+
+Each seed runs two ordinary days, and then several faults at once. To save CPU time:
+
+- The clock moves in steps of up to three hours, and of one minute around the faults. Jobs arrive at the next step.
+- A large volume applies only from five minutes before the faults until ten minutes after their start. The rest of the
+  run has at most about two jobs a minute, with the same shares of failures.
+"""
+
+import pytest
+from tests.outcomes.busy_judge import BusyJudge
+from tests.outcomes.busy_scenario import generate
+from tests.outcomes.observation import observe
+from tests.state_machine.seeds import cases
+
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
+DEFAULT_SEEDS = {"sqlite": (0,), "postgres": (1,)}
+
+
+@pytest.mark.parametrize(("url", "seed"), cases(DEFAULT_SEEDS), indirect=["url"])
+def test_faults_are_announced_and_the_background_is_not(url, seed):
+    scenario = generate(seed)
+    judge = BusyJudge(scenario, **observe(scenario, url))
+    if violations := judge.violations():
+        lines = [f"{rule}: {violation}" for rule in violations for violation in violations[rule]]
+        pytest.fail("\n".join([*lines, str(scenario), judge.timeline()]), pytrace=False)
