@@ -7,7 +7,7 @@ from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
 
-from tests.outcomes.scenario import BYSTANDER, DIGEST_S, EPOCH_S, HOUR, WAYS, Job
+from tests.outcomes.scenario import ALL_ENDPOINTS_S, BYSTANDER, DIGEST_S, EPOCH_S, HOUR, WAYS, Job
 
 NOTICE_WITHIN_S, START_WITHIN_S, NOTICES_PER_HOUR = 300, 120, 10
 QUIET_PROFILES = ("day", "burst", "blip", "maintenance")
@@ -48,9 +48,11 @@ class Judge:
     """``events`` are (time, job ID, ``start`` or ``ok`` or a fault). ``names`` has each flow's names in notices."""
 
     def __init__(self, scenario, events, notices, names):
-        self.scenario, self.events, self.notices, self.names = scenario, events, notices, names
+        self.scenario, self.events, self.names = scenario, events, names
+        self.notices = [item for item in notices if item[1]["code"] != "digest"]
+        self.digests = [item for item in notices if item[1]["code"] == "digest"]
         self.jobs = [job for job in scenario.jobs if job.due_at < scenario.end]
-        self.histories, self.successes, self.alerts = defaultdict(list), defaultdict(list), group_alerts(notices)
+        self.histories, self.successes, self.alerts = defaultdict(list), defaultdict(list), group_alerts(self.notices)
         for at, job_id, result in events:
             self.histories[job_id].append((at, result))
             if result == "ok":
@@ -68,14 +70,16 @@ class Judge:
     # The rules.
 
     def unannounced(self):
-        """Work that died or stopped has a notice within five minutes, or by the digest."""
+        """Work that died or stopped has a notice within five minutes. One customer's waits for the daily digest."""
         for harm in self.harms:
             flow = harm.job.flow
             if harm.kind == "retrying" or (harm.kind == "stopped" and self._is_throttled_by_customer(flow)):
                 continue
-            allowed_s = DIGEST_S if WAYS[flow.way].is_customers else NOTICE_WITHIN_S
+            allowed_s = self._allowed_s(harm.job)
             deadline = self._deadline(harm.start, allowed_s, flow if harm.kind == "stopped" else None)
             deadline = self._after_muting(harm.start, deadline)
+            if allowed_s == DIGEST_S and self._has_digest(flow, harm.start, deadline):
+                continue
             if deadline < min(harm.end, self.scenario.end) and not self._has_alert(flow, harm.start, deadline):
                 yield f"{harm}, without a notice by {deadline:.0f} s"
 
@@ -101,6 +105,8 @@ class Judge:
     def noisy(self):
         """Harmless scenarios send nothing, and no scenario sends more than ten notices in an hour."""
         limit = 0 if self.scenario.profile in QUIET_PROFILES else NOTICES_PER_HOUR
+        if self.digests and not limit:
+            yield "a digest was sent, although there was nothing to say"
         for start, _ in self.notices:
             if (count := sum(start <= at < start + HOUR for at, _ in self.notices)) > limit:
                 yield f"{count} notices in the hour from {start:.0f} s, but the limit is {limit}"
@@ -148,6 +154,12 @@ class Judge:
         faults = [fault for fault in self.scenario.faults if fault.way == flow.way and fault.kind == "throttling"]
         return WAYS[flow.way].is_customers and any(fault.tenant in (None, flow.tenant) for fault in faults)
 
+    def _allowed_s(self, job):
+        if not WAYS[job.flow.way].is_customers:
+            return NOTICE_WITHIN_S
+        faults = [fault for fault in self.scenario.faults if fault.targets(job)]
+        return ALL_ENDPOINTS_S if any(fault.tenant is None and fault.job is None for fault in faults) else DIGEST_S
+
     def _deadline(self, start, allowed_s, flow):
         """Return when the time allowed ends. It starts again after a pause of ``flow``, and never ends in a skip."""
         deadline, steps = start + allowed_s, self.scenario.steps
@@ -176,6 +188,9 @@ class Judge:
             if alert.resolved_at > start
             for at, notice in alert.notices
         )
+
+    def _has_digest(self, flow, start, end):
+        return any(start <= at <= end and self._names(digest, flow) for at, digest in self.digests)
 
     def _names(self, notice, flow):
         for blocker in notice["blockers"]:
@@ -214,5 +229,6 @@ class Judge:
                 periods[at - at % period_s][f"{self.scenario.jobs[job_id].flow.tenant} {result}"] += 1
         lines = [(at, ", ".join(f"{key} {n}" for key, n in sorted(counts.items()))) for at, counts in periods.items()]
         lines += [(step.at, f"OPERATOR {step.action}") for step in self.scenario.steps]
-        lines += [(at, "NOTICE {id} {status} {code}: {summary:.150}".format(**notice)) for at, notice in self.notices]
+        for at, notice in self.notices + self.digests:
+            lines.append((at, "NOTICE {id} {status} {code}: {summary:.150}".format(**notice)))
         return "\n".join(f"{at:7.0f} s  {text}" for at, text in sorted(lines))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 EPOCH_S = 1_750_032_000 - 120
 """The Unix time of the start, two minutes before a midnight."""
 FAULT_AT, SWEEP_INTERVAL_S, HOUR, DAY = 120, 300, 3600, 86_400
-DIGEST_S, QUICK_S = HOUR, 0.05
+ALL_ENDPOINTS_S, DIGEST_S, QUICK_S = HOUR, DAY, 0.05
 FAULTS = ("errors", "rejection", "throttling", "hanging", "dropped")
 VICTIMS = (("tenant",), ("job",), ("tenant", "type"), ("type",), ())
 TENANTS, TYPES = ("acme", "globex", "initech"), ("sync", "mail")
@@ -178,8 +178,9 @@ def _incident(scenario, rng, flow, victims, kind):
         at += 120
     _add_traffic(scenario, rng, 0, at + 120)
     if WAYS[flow.way].is_customers:
-        scenario.skips.append((scenario.end, scenario.end + DIGEST_S))
-        scenario.end += DIGEST_S + 120
+        for skipped_s in (ALL_ENDPOINTS_S, DIGEST_S - ALL_ENDPOINTS_S):
+            scenario.skips.append((scenario.end, scenario.end + skipped_s))
+            scenario.end += skipped_s + 120
 
 
 def _blip(scenario, rng, flow):

@@ -1,6 +1,7 @@
 """Faults in a busy background: each is announced promptly, and the background itself is almost silent.
 
-Each seed runs two ordinary days, and then several faults at once. To save CPU time:
+Each seed runs two ordinary days, the first of which meets every usual cause of failure. Several faults then start
+together. To save CPU time:
 
 - The clock moves in steps of up to three hours, and of one minute around the faults. Jobs arrive at the next step.
 - A large volume applies only from five minutes before the faults until ten minutes after their start. The rest of the
@@ -14,7 +15,8 @@ from tests.outcomes.observation import observe
 from tests.state_machine.seeds import cases
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
-DEFAULT_SEEDS = {"sqlite": (0,), "postgres": (1,)}
+DEFAULT_SEEDS = {"sqlite": (1, 34), "postgres": (2,)}
+"""In seed 34, 0.9.0 misses a surge, an outage of all webhooks and a stopped schedule, and sends 18 notices in a day."""
 
 
 @pytest.mark.parametrize(("url", "seed"), cases(DEFAULT_SEEDS), indirect=["url"])
