@@ -139,12 +139,17 @@ class _Planter:
         self._steps = set(range(*map(int, background.peak), MINUTE))
 
     def surge(self, task, start):
-        """Reject twenty times the usual share of a task's jobs, with the usual error."""
+        """Reject twenty times the usual share of a task's jobs, with the usual error.
+
+        The usual share is that of the jobs so far, within 0.1% to 5%. A few clusters can triple the nominal one.
+        """
+        history = [job.is_rejected for job in self._jobs if job.subject == task and job.at < start]
+        surge_share = 20 * min(max(sum(history) / len(history), 0.001), 0.05)
         share = self._background.traffic[task].rejected_share
         job_ids = frozenset(
             job_id
             for job_id, job in enumerate(self._jobs)
-            if job.subject == task and (job.is_rejected or self._rng.random() < 19 * share / (1 - share))
+            if job.subject == task and (job.is_rejected or self._rng.random() < (surge_share - share) / (1 - share))
         )
         self._plant(Fault("surge", task, "rejection", start, job_ids=job_ids))
 

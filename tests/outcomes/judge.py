@@ -76,7 +76,8 @@ class Judge:
             if harm.kind == "retrying" or (harm.kind == "stopped" and self._is_throttled_by_customer(flow)):
                 continue
             allowed_s = self._allowed_s(harm.job)
-            deadline = self._deadline(harm.start, allowed_s, flow if harm.kind == "stopped" else None)
+            may_pause = harm.kind == "stopped" or allowed_s == DIGEST_S  # an endpoint's rejection is retried
+            deadline = self._deadline(harm.start, allowed_s, flow if may_pause else None)
             deadline = self._after_muting(harm.start, deadline)
             if allowed_s == DIGEST_S and self._has_digest(flow, harm.start, deadline):
                 continue
