@@ -219,6 +219,7 @@ def advice_of(check):
     return [row["advice"] for row in run("check", "-o", "json").json["checks"] if row["check"] == check]
 
 
+@pytest.mark.critical
 def test_check_and_migrate_name_an_earlier_limit_and_check_tells_how_to_restore_rollback(rig):
     rig.app.limits.set(EACH_TENANT, concurrency=2)
     assert advice_of("earlier limit") == advice_of("unused feature") == []

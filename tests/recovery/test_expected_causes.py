@@ -17,9 +17,9 @@ from redrive.domain.units import MINUTE
 from redrive.errors import Forbidden, NotFound
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health import dead_work
+from redrive.ledger.lifecycle import expected_causes
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import backlog
-from redrive.ledger.tables import expected_causes
 from redrive.recovery.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from redrive.insight.failures.records import FailureGroup, FailureReport
     from redrive.insight.situation import FailingDestination
     from redrive.insight.why import StatusExplanation
+    from redrive.ledger.lifecycle.expected_causes import ExpectedCause
     from redrive.ledger.limits.gates import GateView
     from redrive.ledger.limits.pauses import ActivePauses
     from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
@@ -52,7 +53,6 @@ if TYPE_CHECKING:
     from redrive.ledger.stats.fairness import FleetStatistics
     from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
     from redrive.ledger.tables.batches import BatchView
-    from redrive.ledger.tables.expected_causes import ExpectedCause
     from redrive.ledger.tables.redrives import RedriveView
     from redrive.ledger.tables.retention import RetentionView
     from redrive.operations.audit_descriptions import AuditChange

@@ -26,6 +26,7 @@ from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
@@ -36,7 +37,6 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
-from redrive.ledger.tables.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx

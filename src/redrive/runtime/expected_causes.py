@@ -10,9 +10,9 @@ from redrive.domain.handlers import ALERT
 from redrive.insight.health.records import WorkBlocker
 from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle import expected_causes
+from redrive.ledger.lifecycle.expected_causes import BATCH_SIZE, ExpectedCause
 from redrive.ledger.statements import ledger_now
-from redrive.ledger.tables import expected_causes
-from redrive.ledger.tables.expected_causes import BATCH_SIZE, ExpectedCause
 from redrive.ledger.tx import Tx
 
 

@@ -28,8 +28,8 @@ from redrive.ledger.queries.timeline import result_text
 from redrive.process.dry_run import describe_change
 
 if TYPE_CHECKING:
+    from redrive.ledger.lifecycle.expected_causes import ExpectedCause
     from redrive.ledger.records import DeliveryView
-    from redrive.ledger.tables.expected_causes import ExpectedCause
     from redrive.recovery.dead_letters import DiscardPreview
     from redrive.recovery.preview import Selection
 

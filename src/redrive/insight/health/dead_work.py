@@ -19,11 +19,11 @@ from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseS
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
+from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
-from redrive.ledger.tables.expected_causes import ExpectedCause
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 

@@ -43,6 +43,7 @@ from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.insight.health.remaining_rows import find_remaining_rows
 from redrive.ledger.lifecycle import unreachable
+from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
 from redrive.ledger.maintenance.service_tables import mismatch_since
 from redrive.ledger.records import NONE, Count
@@ -53,7 +54,6 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import failing_work
-from redrive.ledger.tables.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.tx import Tx
 
 MAX_BLOCKERS: Final = 1_000
