@@ -14,9 +14,11 @@ from tests.support.failing_jobs import BUG
 from tests.support.reads_support import BUSY, OK, REFUSED
 
 from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
+from redrive.alerts import surges
 from redrive.domain.delivery import AttemptCompletion
-from redrive.domain.units import SECOND
+from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 from redrive.testing import Clock
@@ -49,8 +51,8 @@ class Mailer:
         )
         asyncio.run(self._attempt(outcome))
 
-    def publish(self, tenants, outcome=OK):
-        self.app.publish_many([Event("order.paid", {}, next(self._keys), tenant=tenant) for tenant in tenants])
+    def publish(self, tenants, outcome=OK, event_type="order.paid"):
+        self.app.publish_many([Event(event_type, {}, next(self._keys), tenant=tenant) for tenant in tenants])
         asyncio.run(self._attempt(outcome))
 
     async def _attempt(self, outcome):
@@ -66,6 +68,10 @@ class Mailer:
         survey_after(self.app, self.clock, delay, 40)
         notices, self._read = self.notices[self._read :], len(self.notices)
         return [notice["code"] if notice["status"] == "opened" else "resolved" for notice in notices]
+
+    def add_endpoints(self, tenants):
+        for tenant in tenants:
+            self.app.endpoints(tenant).create("https://customer.example/hook")
 
     def run_usual_hours(self, submit, tenants):
         for tenant in tenants[:3]:
@@ -234,3 +240,92 @@ def test_one_failing_endpoint_of_two_is_no_surge_while_the_other_is_idle(mailer)
     mailer.clock.advance("1h")
     mailer.publish(TENANTS[:1] * 20, REFUSED)
     assert mailer.news("10m") == []
+
+
+def test_event_type_that_every_endpoint_rejects_is_a_surge_and_so_is_its_spread(mailer):
+    mailer.add_endpoints(TENANTS[:6])
+    mailer.publish(TENANTS[:6], event_type="order.refunded")
+    codes = mailer.news("1h")
+    for _ in range(6):
+        mailer.publish(TENANTS[:6], REFUSED, "order.refunded")
+        mailer.clock.advance(10)
+        mailer.publish(TENANTS[:6] * 2)
+        codes += mailer.news()
+    assert codes == ["surge"]
+    assert "order.refunded" in mailer.notices[0]["summary"]
+    for event_type in ("order.paid", "order.refunded"):
+        mailer.publish(TENANTS[:6], REFUSED, event_type)
+    assert (mailer.news("5m"), mailer.notices[-1]["update"]) == (["surge"], 1)
+
+
+@sqlite_only
+@pytest.mark.parametrize(("rejecting", "accepting"), [(1, 0), (5, 7)])
+def test_event_type_that_only_some_endpoints_reject_is_no_surge(mailer, rejecting, accepting):
+    mailer.add_endpoints(TENANTS)
+    mailer.publish(TENANTS)
+    mailer.publish(TENANTS[:rejecting] * 5, REFUSED, "order.refunded")
+    if accepting:
+        mailer.publish(TENANTS[rejecting : rejecting + accepting], event_type="order.refunded")
+    assert mailer.news("4m") == []
+
+
+@sqlite_only
+def test_outage_of_the_few_active_endpoints_is_a_surge_however_many_are_idle(mailer):
+    active, idle = TENANTS[:3], [f"idle{number}" for number in range(1000)]
+    mailer.add_endpoints(active + idle)
+    mailer.publish(idle[:10])
+    mailer.clock.advance("2d")
+    mailer.publish(active)
+    mailer.clock.advance("1h")
+    mailer.publish(active * 2, REFUSED)
+    assert mailer.news("5m") == ["surge"]
+
+
+@sqlite_only
+def test_tenants_that_always_fail_do_not_hide_another_tenants_outage(mailer):
+    broken = [f"broken{number}" for number in range(60)]
+    mailer.send(broken * 10, REFUSED)
+    mailer.send(TENANTS * 10)
+    assert mailer.news("1h") == ["dead_letters"]
+    for _ in range(2):
+        mailer.clock.advance("5m")
+        mailer.send(["tenant7"] * 5, REFUSED)
+        mailer.clock.advance(10)
+        mailer.send(broken, REFUSED)
+        mailer.send(TENANTS[:6] * 4)
+    assert (mailer.news(), mailer.notices[-1]["blockers"][0]["tenant"]) == (["surge"], "tenant7")
+
+
+@sqlite_only
+def test_dead_endpoint_with_much_traffic_does_not_hide_a_broken_event_type(mailer, monkeypatch):
+    monkeypatch.setattr(surges, "_MAX_SCANNED", 50)
+    mailer.add_endpoints(TENANTS[:7])
+    mailer.publish(TENANTS[6:7], REFUSED)
+    mailer.clock.advance("2m")
+    mailer.publish(TENANTS[:6])
+    mailer.clock.advance("1h")
+    mailer.publish(TENANTS[:6], REFUSED, "order.refunded")
+    mailer.clock.advance(10)
+    mailer.publish(TENANTS[:6])
+    mailer.publish(TENANTS[6:7] * 60, REFUSED)
+    assert mailer.news("4m") == ["surge"]
+
+
+@pytest.mark.parametrize("subject", ["tenant", "destination", "endpoints"])
+@sqlite_only
+def test_short_retention_of_successes_causes_no_surge(mailer, subject):
+    tenants = TENANTS[:6] if subject == "endpoints" else ["default"]
+    if subject == "destination":
+        mailer.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
+    elif subject == "endpoints":
+        mailer.add_endpoints(tenants)
+    submit = mailer.send if subject == "tenant" else mailer.publish
+    for tenant in tenants * (12 // len(tenants)):
+        submit(tenants * 2)
+        mailer.clock.advance("10m")
+        submit([tenant], REFUSED)
+        mailer.clock.advance("10m")
+    mailer.clock.advance("1h")
+    assert mailer.app.operations.purge(RetentionRules(delivered=HOUR), actor="test").delivered
+    submit(tenants[:1], REFUSED)
+    assert "surge" not in mailer.news("4m")

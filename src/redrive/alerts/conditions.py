@@ -12,20 +12,18 @@ from typing import Final
 
 from redrive.alerts.harm import Example, FailedWork, scope_id
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.units import HOUR, MINUTE
+from redrive.domain.units import MINUTE
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 
 Incidents = Mapping[str, Sequence[WorkBlocker]]
 """The incidents of each condition that holds, by the key ``GROUP/NAME``."""
 
 MAX_EXAMPLES: Final = 20
-BY_MINUTE_US: Final = 2 * HOUR
-"""The start of a surge is known to the minute for this long, and then to the hour."""
+SAME_START_US: Final = 5 * MINUTE
 _MAX_TRACKED: Final = 100
 """A group with more incidents than this is one condition."""
 _MIN_STILL_MANY: Final = 10
 _SURGE: Final = "surge"
-_SAME_START_US: Final = 5 * MINUTE
 _ALL_WORK: Final = scope_id("all", "", None)
 _DESTINATIONS: Final = "destinations"
 _TENANT_DESTINATIONS: Final = "tenant destinations"
@@ -58,6 +56,12 @@ class Surge(WorkBlocker):
     __slots__ = ()
 
 
+class PartialSurge(Surge):
+    """A surge that spares most of the subject's work, or some event types. Its alert gets an update if it spreads."""
+
+    __slots__ = ()
+
+
 @dataclass(slots=True, kw_only=True)
 class Condition:
     """The stored state of one condition. Workers of 0.9.0 read it too, and fail on a field that they do not know."""
@@ -76,7 +80,7 @@ class Condition:
     explanation: str = ""
     """For remaining rows, a hash of the summary without its counts and dates."""
     victim: str = ""
-    """The :func:`sole_victim` that the last notice about failing jobs named."""
+    """The :func:`sole_victim` that the last notice about failing jobs or a surge named."""
     scopes: list[str] = field(default_factory=list)
     examples: list[str] = field(default_factory=list)
     """The IDs of the first and the latest deliveries that the incidents named."""
@@ -123,33 +127,22 @@ class Condition:
             for outer, inner in ((self, other), (other, self))
         )
 
-    def repeats(self, other: Condition) -> bool:
-        """Return whether this is only another sign of the harm that ``other`` describes, and so needs no notice."""
-        is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
-        return not (is_news or other.is_dead_work) and self._began_with(other) and self.overlaps(other)
+    def continues(self, other: Condition) -> bool:
+        """Return whether this belongs to the alert of ``other``: it began with it, or the failing work has died."""
+        if other.is_dead_work and not self.is_surge:
+            return False
+        has_died = self.is_dead_work and not other.is_surge
+        return (has_died or abs(self.since_at - other.since_at) <= SAME_START_US) and self.overlaps(other)
 
-    def updates(self, other: Condition) -> bool:
-        """Return whether this is news about the harm that ``other`` describes, as when its failing work dies."""
-        if self.is_surge or other.is_surge:
-            return (self.is_surge or self.is_dead_work) and self._began_with(other) and self.overlaps(other)
-        return self.is_dead_work and not other.is_dead_work and self.overlaps(other)
+    def repeats(self, other: Condition) -> bool:
+        """Return whether this continues ``other`` without news. Deaths are news, and so is a surge of other work."""
+        is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
+        return not (is_news or other.is_dead_work) and self.continues(other)
 
     def renames(self, other: Condition) -> bool:
         """Return whether ``other`` is the same cause under the key of release 0.9.0, which included a line number."""
         is_comparable = other.missing_since is not None and self.group == other.group and self.scopes == other.scopes
         return is_comparable and self.since_at <= max(other.first_seen_at, other.last_died_at)
-
-    def precedes(self, surge: WorkBlocker, now: int) -> bool:
-        """Return whether this is an announced surge, and its subject has had a further one since."""
-        if not self.is_surge or self.alert_id is None:
-            return False
-        if self.group in (f"{_SURGE} tenant", f"{_SURGE} endpoints"):  # each success moves the start of these
-            return self.missing_since is not None and surge.since_at > self.missing_since + _SAME_START_US
-        is_precise = now - surge.since_at < BY_MINUTE_US
-        return surge.since_at > self.first_seen_at + (0 if is_precise else HOUR)
-
-    def _began_with(self, other: Condition) -> bool:
-        return abs(self.since_at - other.since_at) <= _SAME_START_US
 
     def harm_remains(self, examples: Mapping[str, Example], failed: Iterable[FailedWork]) -> bool:
         """Return whether work is still unsettled that the condition affected before it went missing."""
@@ -201,8 +194,10 @@ def _owner(blocker: WorkBlocker) -> str | None:
 
 
 def sole_victim(blockers: Sequence[WorkBlocker]) -> str:
-    """Return a hash of the only tenant that a handler's failure affects, or else an empty string."""
+    """Return a hash of the only tenant or other part of the work that a failure affects, or else an empty string."""
     first = blockers[0]
+    if isinstance(first, PartialSurge):
+        return first.id
     return scope_id("tenant", first.tenant, None) if len(blockers) == 1 and first.tenant and not _owner(first) else ""
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Container, Iterator, Mapping, 
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final, NamedTuple
 
-from redrive.alerts.conditions import Condition, Incidents, Surge, sole_victim
+from redrive.alerts.conditions import SAME_START_US, Condition, Incidents, Surge, sole_victim
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -96,7 +96,7 @@ class AlertTracker:
         """Update the conditions from a survey, which may have missed incidents unless it is ``complete``."""
         self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _flap_window_us(key)}
         for key, blockers in incidents.items():
-            if (earlier := self.conditions.get(key)) and earlier.precedes(blockers[0], now):
+            if (earlier := self.conditions.get(key)) and _is_further_surge(earlier, blockers[0]):
                 earlier.key = f"{key} {earlier.first_seen_at}"  # its alert stays open until its own work is settled
                 self.conditions[earlier.key] = self.conditions.pop(key)
             condition = self.conditions.setdefault(key, self._new_condition(key, now))
@@ -107,8 +107,8 @@ class AlertTracker:
                 condition.resolve_after_us = _damped(key, condition.resolve_after_us)
             if key.startswith(BlockerCode.ROWS_REMAIN):
                 _observe_remaining_rows(condition, blockers)
-            elif key.startswith(BlockerCode.FAILING):
-                condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
+            elif condition.is_surge or key.startswith(BlockerCode.FAILING):
+                _observe_spread(condition, blockers, now)
             condition.first_seen_at = min(condition.first_seen_at, now)  # a clock repair can set ledger time back
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
             condition.missing_since = condition.harm_found_at = None
@@ -190,7 +190,7 @@ class AlertTracker:
     def _plan(self, unsent: Container[str], now: int) -> Iterator[_PlannedNotice]:
         """Yield the pending notices, the most important first. An alert's notice waits for its previous one."""
         for condition in self._unreported():
-            alert_id = self._find_alert(condition, Condition.updates)
+            alert_id = self._find_alert(condition, Condition.continues)
             yield _PlannedNotice(self._news_at(condition), None if alert_id in unsent else alert_id, condition)
         for condition in self._present():
             if condition.has_returned and condition.alert_id is not None and condition.alert_id not in unsent:
@@ -276,6 +276,13 @@ def _may_end(condition: Condition, now: int, *, complete: bool) -> bool:
     return missing_us >= max(condition.resolve_after_us, 0 if is_certain else _RESOLVE_UNCONFIRMED_AFTER_US)
 
 
+def _is_further_surge(earlier: Condition, surge: WorkBlocker) -> bool:
+    """Return whether a surge began after an announced one of the same subject had ended."""
+    if not (earlier.is_surge and earlier.alert_id and earlier.missing_since):
+        return False
+    return surge.since_at > (earlier.last_died_at or earlier.missing_since) + SAME_START_US
+
+
 def _name_surges(notice: AlertNotice, blockers: Sequence[WorkBlocker]) -> AlertNotice:
     for blocker, entry in zip(blockers, notice["blockers"], strict=False):
         if isinstance(blocker, Surge):
@@ -289,6 +296,13 @@ def _observe_deaths(condition: Condition, blockers: Sequence[WorkBlocker], examp
         condition.has_returned |= 0 < condition.last_died_at < min(blocker.since_at for blocker in blockers)
     named = (examples.get(blocker.delivery or "") for blocker in blockers)
     condition.last_died_at = max([condition.last_died_at, *(example.died_at for example in named if example)])
+
+
+def _observe_spread(condition: Condition, blockers: Sequence[WorkBlocker], now: int) -> None:
+    """Detect that a failure has spread beyond the work that its notice named. A new surge's extent is still unclear."""
+    if condition.is_surge and now - condition.first_seen_at < SAME_START_US:
+        condition.victim = sole_victim(blockers)
+    condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
 
 
 def _observe_remaining_rows(condition: Condition, blockers: Sequence[WorkBlocker]) -> None:

@@ -1,13 +1,12 @@
 -- The bounded reads from which alerts find surges. The first two return rows of surges._Failure.
 
 -- name: surge_dead_letters
--- The newest dead letters. The handler is empty for those that do not count. $1 cap $2 ignored handler
-SELECT died_at, seq,
-       CASE WHEN state = 'redriven' OR cause = 'imported' OR handler = $2::text
-              OR EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = l.destination) THEN ''
-            ELSE handler END,
-       destination, tenant, category
-FROM {schema}.dead_letter l ORDER BY dead_letter DESC LIMIT $1::bigint
+-- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
+SELECT died_at, seq, handler, destination, tenant, category
+FROM (SELECT died_at, seq, handler, destination, tenant, category, state, cause FROM {schema}.dead_letter
+      ORDER BY dead_letter DESC LIMIT $1::bigint) AS l
+WHERE died_at >= $3::bigint AND state <> 'redriven' AND cause <> 'imported' AND handler <> $2::text
+  AND destination NOT IN (SELECT destination_id FROM {schema}.managed_endpoint)
 
 -- name: surge_retrying
 -- Those of some deliveries that are unfinished although they first failed before a time. Flag 128 marks a snooze.
@@ -30,92 +29,73 @@ UNION ALL
 SELECT handler, start_at, succeeded, categories::text FROM {schema}.handler_period
 WHERE minutes = 1 AND start_at >= $2::bigint AND handler IN (SELECT key FROM json_each($1::text::json))
 
--- name: surge_tenant_success (postgres)
--- A tenant's first success with a handler after a seq, or else its last before, and whether older deliveries exist.
--- $1 tenant $2 handler $3 seq $4 deliveries to search on each side
-SELECT seq, CASE WHEN seq IS NULL THEN
-  (SELECT 1 FROM {schema}.delivery
-   WHERE (tenant, seq) > ($1::text, -1) AND (tenant, seq) < ($1::text, $3::bigint)
-   ORDER BY tenant DESC, seq DESC LIMIT 1 OFFSET $4::bigint) END
-FROM (SELECT coalesce(
+-- name: surge_tenant_successes (postgres)
+-- For each tenant, its first success with a handler after a seq, or else its last before.
+-- $1 JSON [[handler, tenant, seq], ...] $2 deliveries to search on each side
+SELECT j.handler, j.tenant, coalesce(
   (SELECT seq FROM (SELECT seq, handler FROM {schema}.delivery
-                    WHERE (tenant, seq) > ($1::text, $3::bigint) AND (tenant, seq) <= ($1::text, 9223372036854775807)
-                    ORDER BY tenant, seq LIMIT $4::bigint) AS d
-   WHERE handler = $2::text AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
+                    WHERE (tenant, seq) > (j.tenant, j.seq) AND (tenant, seq) < (j.tenant, 9223372036854775807)
+                    ORDER BY tenant, seq LIMIT $2::bigint) AS d
+   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
   (SELECT seq FROM (SELECT seq, handler FROM {schema}.delivery
-                    WHERE (tenant, seq) > ($1::text, -1) AND (tenant, seq) < ($1::text, $3::bigint)
-                    ORDER BY tenant DESC, seq DESC LIMIT $4::bigint) AS d
-   WHERE handler = $2::text AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1)
-) AS seq LIMIT 1) AS success
+                    WHERE (tenant, seq) > (j.tenant, -1) AND (tenant, seq) < (j.tenant, j.seq)
+                    ORDER BY tenant DESC, seq DESC LIMIT $2::bigint) AS d
+   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1))
+FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, (value ->> 2)::bigint AS seq
+      FROM json_array_elements($1::text::json) OFFSET 0) AS j
 
--- name: surge_tenant_success (sqlite)
-SELECT seq, CASE WHEN seq IS NULL THEN
-  (SELECT 1 FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq < ?3
-   ORDER BY seq DESC LIMIT 1 OFFSET ?4) END
-FROM (SELECT coalesce(
-  (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq > ?3
-                    ORDER BY seq LIMIT ?4) AS d
-   WHERE handler = ?2 AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
-  (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq < ?3
-                    ORDER BY seq DESC LIMIT ?4) AS d
-   WHERE handler = ?2 AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1)
-) AS seq LIMIT 1) AS success
+-- name: surge_tenant_successes (sqlite)
+SELECT j.handler, j.tenant, coalesce(
+  (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
+                    WHERE tenant = j.tenant AND seq > j.seq ORDER BY seq LIMIT ?2) AS d
+   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
+  (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
+                    WHERE tenant = j.tenant AND seq < j.seq ORDER BY seq DESC LIMIT ?2) AS d
+   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1))
+FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, value ->> 2 AS seq FROM json_each(?1)) AS j
 
--- name: surge_destination_successes (postgres)
--- A destination's successes by minute. $1 destination $2 seq $3 deliveries to read on each side of that seq $4 since
-SELECT ended_at - ended_at % 60000000, count(*) FROM (
-  SELECT (SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
-          WHERE s.seq = d.seq AND s.disposition + 0 IN (2, 3)) AS ended_at
-  FROM (SELECT * FROM (SELECT seq FROM {schema}.delivery
-                       WHERE (destination, seq) > ($1::text, -1) AND (destination, seq) < ($1::text, $2::bigint)
-                       ORDER BY destination DESC, seq DESC LIMIT $3::bigint) AS earlier
-        UNION ALL
-        SELECT * FROM (SELECT seq FROM {schema}.delivery
-                       WHERE (destination, seq) > ($1::text, $2::bigint) AND (destination, seq) <= ($1::text, 9223372036854775807)
-                       ORDER BY destination, seq LIMIT $3::bigint) AS later) AS d
-  LIMIT 2 * $3::bigint
-) AS sample WHERE ended_at >= $4::bigint GROUP BY 1
+-- name: surge_destination_results (postgres)
+-- Rows of surges._Result, without a time if there is no result yet. Flag 128 marks a snooze.
+-- $1 JSON object with a seq for each destination $2 deliveries to read on each side of that seq
+SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
+        FROM {schema}.attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
+       j.destination, (SELECT event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE greatest(s.attempt, 1) END
+FROM (SELECT key AS destination, value::bigint AS seq FROM json_each_text($1::text::json) OFFSET 0) AS j
+CROSS JOIN LATERAL (
+  (SELECT seq, event_seq FROM {schema}.delivery
+   WHERE (destination, seq) > (j.destination, -1) AND (destination, seq) <= (j.destination, j.seq)
+   ORDER BY destination DESC, seq DESC LIMIT $2::bigint)
+  UNION ALL
+  (SELECT seq, event_seq FROM {schema}.delivery
+   WHERE (destination, seq) > (j.destination, j.seq) AND (destination, seq) <= (j.destination, 9223372036854775807)
+   ORDER BY destination, seq LIMIT $2::bigint)) AS d
+CROSS JOIN LATERAL (SELECT disposition, generation, attempt FROM {schema}.delivery_state WHERE seq = d.seq OFFSET 0) AS s
+WHERE s.disposition <> 5
 
--- name: surge_destination_successes (sqlite)
-SELECT ended_at - ended_at % 60000000, count(*) FROM (
-  SELECT (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
-          WHERE s.seq = d.seq AND s.disposition + 0 IN (2, 3)) AS ended_at
-  FROM (SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 AND seq < ?2
-                       ORDER BY seq DESC LIMIT ?3) AS earlier
-        UNION ALL
-        SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 AND seq > ?2
-                       ORDER BY seq LIMIT ?3) AS later) AS d
-  LIMIT 2 * ?3
-) AS sample WHERE ended_at >= ?4 GROUP BY 1
+-- name: surge_destination_results (sqlite)
+SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
+        FROM attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
+       j.key, (SELECT event_type FROM event e WHERE e.event_seq = d.event_seq),
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE max(s.attempt, 1) END
+FROM json_each(?1) j CROSS JOIN delivery d CROSS JOIN delivery_state s
+WHERE s.seq = d.seq AND s.disposition + 0 <> 5 AND d.seq IN (
+  SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = j.key AND seq <= j.value
+                 ORDER BY seq DESC LIMIT ?2)
+  UNION ALL
+  SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = j.key AND seq > j.value
+                 ORDER BY seq LIMIT ?2))
 
--- name: surge_any_streak
--- Whether a destination has begun to fail since a time. $1 time
-SELECT 1 FROM {schema}.failure_streak WHERE first_at > $1::bigint AND failures > 0 LIMIT 1
-
--- name: surge_endpoints (postgres)
--- A sample of the endpoints that no person has disabled, as surges._Endpoint.
--- $1 endpoints $2 deliveries of each to search for a success
-SELECT t.destination_id, t.tenant, t.name, f.first_at, coalesce(f.failures, 0), coalesce((
-  SELECT a.ended_at
-  FROM (SELECT seq FROM (SELECT seq FROM {schema}.delivery
-                         WHERE (destination, seq) > (t.destination_id, -1)
-                           AND (destination, seq) <= (t.destination_id, 9223372036854775807)
-                         ORDER BY destination DESC, seq DESC LIMIT $2::bigint) AS d
-        WHERE (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1) AS success
-  CROSS JOIN {schema}.attempt a WHERE a.seq = success.seq ORDER BY a.fence DESC LIMIT 1), 0)
-FROM (SELECT destination_id FROM {schema}.managed_endpoint ORDER BY destination_id DESC LIMIT $1::bigint) AS e
-CROSS JOIN {schema}.destination t
-LEFT JOIN {schema}.failure_streak f ON f.destination_id = t.destination_id AND f.failures > 0
-WHERE t.destination_id = e.destination_id AND (t.enabled = 1 OR t.probe_at IS NOT NULL)
-
--- name: surge_endpoints (sqlite)
-SELECT t.destination_id, t.tenant, t.name, f.first_at, coalesce(f.failures, 0), coalesce((
-  SELECT a.ended_at
-  FROM (SELECT seq FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = t.destination_id
-                         ORDER BY seq DESC LIMIT ?2) AS d
-        WHERE (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1) AS success
-  CROSS JOIN attempt a WHERE a.seq = success.seq ORDER BY a.fence DESC LIMIT 1), 0)
-FROM (SELECT destination_id FROM managed_endpoint ORDER BY destination_id DESC LIMIT ?1) AS e
-CROSS JOIN destination t
-LEFT JOIN failure_streak f ON f.destination_id = t.destination_id AND f.failures > 0
-WHERE t.destination_id = e.destination_id AND (t.enabled = 1 OR t.probe_at IS NOT NULL)
+-- name: surge_endpoints
+-- Rows of surges._Endpoint, for the endpoints that no person has disabled and that have a delivery since a time. $1 time
+WITH endpoints AS MATERIALIZED (
+  SELECT t.destination_id, t.tenant, t.name,
+         (SELECT seq FROM {schema}.delivery
+          WHERE (destination, seq) > (t.destination_id, -1) AND (destination, seq) <= (t.destination_id, 9223372036854775807)
+          ORDER BY destination DESC, seq DESC LIMIT 1) AS seq
+  FROM {schema}.managed_endpoint e CROSS JOIN {schema}.destination t
+  WHERE t.destination_id = e.destination_id AND (t.enabled = 1 OR t.probe_at IS NOT NULL)
+)
+SELECT t.destination_id, t.tenant, t.name, t.seq, f.first_at, coalesce(f.failures, 0)
+FROM endpoints t LEFT JOIN {schema}.failure_streak f ON f.destination_id = t.destination_id AND f.failures > 0
+WHERE (SELECT first_due_at FROM {schema}.delivery d WHERE d.seq = t.seq) >= $1::bigint
