@@ -329,3 +329,10 @@ def test_short_retention_of_successes_causes_no_surge(mailer, subject):
     assert mailer.app.operations.purge(RetentionRules(delivered=HOUR), actor="test").delivered
     submit(tenants[:1], REFUSED)
     assert "surge" not in mailer.news("4m")
+
+
+@sqlite_only
+def test_outage_of_the_only_event_type_gets_no_update_while_its_deliveries_wait(mailer):
+    mailer.add_endpoints(TENANTS[:6])
+    mailer.publish(TENANTS[:6], BUSY)
+    assert [mailer.news(delay).count("surge") for delay in ("4m", "10m", "10m")] == [1, 0, 0]

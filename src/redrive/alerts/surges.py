@@ -249,7 +249,7 @@ class SurgeFinder:
         minimum = min(2, sum(row.failing_since is None for row in states))  # a type's only subscriber is one of many
         for event_type, own in _group(results, lambda result: result.event_type).items():
             failures = [result for result in own if result.failed_attempts]
-            if event_type and failures and not self._is_quiet(failures):
+            if event_type and failures and (surging[_ALL_TYPES] or not self._is_quiet(failures)):
                 by_endpoint = _group(own, lambda result: result.destination)
                 states = [_state_after(endpoints[endpoint], sent) for endpoint, sent in by_endpoint.items()]
                 surging[event_type] = self._fail_together(states, minimum)
