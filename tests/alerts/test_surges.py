@@ -336,3 +336,16 @@ def test_outage_of_the_only_event_type_gets_no_update_while_its_deliveries_wait(
     mailer.add_endpoints(TENANTS[:6])
     mailer.publish(TENANTS[:6], BUSY)
     assert [mailer.news(delay).count("surge") for delay in ("4m", "10m", "10m")] == [1, 0, 0]
+
+
+@sqlite_only
+def test_ended_outage_is_not_announced_again_for_tenants_that_have_sent_nothing_since(mailer):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    codes = []
+    for _ in range(12):
+        mailer.send(TENANTS[:5], REFUSED)
+        codes += mailer.news(1)
+    for _ in range(3):
+        mailer.send(TENANTS[5:] * 2)
+        codes += mailer.news(1)
+    assert codes == ["surge"]

@@ -11,7 +11,7 @@ import shlex
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from redrive.alerts.conditions import PartialSurge, Surge
 from redrive.alerts.notices import shorten
@@ -62,6 +62,10 @@ class _Failure(NamedTuple):
     destination: str
     tenant: str
     category: str
+
+
+_Streaks = dict[tuple[str, str], list[_Failure]]
+"""The failures since the last success, by handler and tenant."""
 
 
 class _Result(NamedTuple):
@@ -134,6 +138,12 @@ class SurgeFinder:
         rows = self._tx.rows(sql("surge_destination_results"), params)
         return sorted((_Result._make(row) for row in rows if (row[0] or 0) >= oldest_at), key=lambda row: row.at)
 
+    def _read_periods(self, handlers: Iterable[str]) -> dict[str, list[Sequence[Any]]]:
+        """Return each handler's statistics: its name, a period's start, its successes and its failures by category."""
+        names = dict.fromkeys(handlers)
+        rows = self._tx.rows(sql("surge_handler_periods"), (json.dumps(names), self._minutes_since)) if names else []
+        return _group(rows, lambda row: row[0])
+
     def _candidates(
         self, failures: Iterable[_Failure], key: Callable[[_Failure], K], minimum: int
     ) -> dict[K, list[_Failure]]:
@@ -161,8 +171,7 @@ class SurgeFinder:
     def _find_handler_rises(self, jobs: Sequence[_Failure]) -> Iterator[tuple[tuple[str, str], Rise, list[_Failure]]]:
         """Compare each category of failure separately, so that frequent retries do not hide rare rejections."""
         candidates = self._candidates(jobs, lambda job: (job.handler, job.category), MIN_FAILURES)
-        params = (json.dumps({handler: None for handler, _ in candidates}), self._minutes_since)
-        rows = _group(self._tx.rows(sql("surge_handler_periods"), params) if candidates else [], lambda row: row[0])
+        rows = self._read_periods(handler for handler, _ in candidates)
         for (handler, category), failures in candidates.items():
             counts = (
                 Period(at, json.loads(categories).get(category, 0), succeeded)
@@ -191,18 +200,36 @@ class SurgeFinder:
             since_at = rise.recent.start_at - _REPORT_DELAY_US
             yield subject, rise, [failure for failure in failures if failure.at >= since_at]
 
-    def _find_streaks(self, jobs: Sequence[_Failure]) -> dict[tuple[str, str], list[_Failure]]:
+    def _find_streaks(self, jobs: Sequence[_Failure]) -> _Streaks:
         """Return the failures of each handler and tenant whose jobs succeeded before, and now all fail."""
         candidates = self._candidates(jobs, lambda job: (job.handler, job.tenant), MIN_STREAK)
         anchors = [[*subject, max(failure.seq for failure in own)] for subject, own in candidates.items()]
         params = (json.dumps(anchors), max(_sample_size(len(anchors), _MAX_SAMPLE), _SMALL_SAMPLE))
-        streaks = {}
+        streaks, steady = {}, set()
         for handler, tenant, seq in self._tx.rows(sql("surge_tenant_successes"), params) if anchors else []:
-            streak = [job for job in candidates[handler, tenant] if seq is not None and job.seq > seq]
+            if seq is None:
+                steady.add((handler, tenant))
+                continue
+            streak = [job for job in candidates[handler, tenant] if job.seq > seq]
             is_long = len(streak) >= MIN_STREAK and (tenant == DEFAULT_TENANT or _largest_cluster(streak) < len(streak))
             if is_long and self._is_current(streak):
                 streaks[handler, tenant] = streak
-        return streaks
+        return self._without_shared(streaks, [job for job in jobs if (job.handler, job.tenant) not in steady])
+
+    def _without_shared(self, streaks: _Streaks, jobs: Sequence[_Failure]) -> _Streaks:
+        """Leave out the streaks during which most other jobs failed too, as in an outage that has just ended."""
+        periods, failures = self._read_periods(handler for handler, _ in streaks), _group(jobs, lambda job: job.handler)
+        remaining = {}
+        for (handler, tenant), streak in streaks.items():
+            others = (
+                bisect_right(failures[handler], streak[-1]) - bisect_left(failures[handler], streak[0]) - len(streak)
+            )
+            succeeded = sum(
+                row[2] for row in periods.get(handler, ()) if streak[0].at <= row[1] < streak[-1].at - MINUTE
+            )
+            if others < max(MIN_STREAK, succeeded):
+                remaining[handler, tenant] = streak
+        return remaining
 
     def _build(
         self,
