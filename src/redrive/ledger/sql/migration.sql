@@ -191,6 +191,7 @@ DROP TABLE IF EXISTS endpoint_template;
 DROP TABLE IF EXISTS endpoint_quota;
 DROP TABLE IF EXISTS failure_snapshot;
 DROP TABLE IF EXISTS alert_group;
+DROP TABLE IF EXISTS expected_cause;
 DROP TABLE IF EXISTS tenant_erasure;
 DROP TABLE IF EXISTS failure_streak;
 
