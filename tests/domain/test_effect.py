@@ -38,7 +38,8 @@ def history(*attempts: Any) -> list[AttemptRecord]:
     [
         ([], NONE),
         ([BUSY, BUSY, REFUSED], NONE),
-        ([RETRY_REQUESTED, ("permanent", "handler_error")], NONE),
+        ([RETRY_REQUESTED, ("permanent", "rejected")], NONE),
+        ([RETRY_REQUESTED, ("permanent", "handler_error")], in_doubt(2)),
         ([RAISED], in_doubt(1)),
         ([RAISED, RAISED, ("permanent", "rejected")], in_doubt(1, 2)),
         ([BUSY, TIMED_OUT, LOST], in_doubt(2, 3)),
