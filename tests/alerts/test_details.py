@@ -187,7 +187,8 @@ def test_surge_of_exceptions_has_a_message_and_a_command_that_recovers_it(app, c
     surge = notices[-1]
     assert (surge["code"], surge["message"], surge["url"]) == ("surge", "division by zero", f"{ORIGIN}/handlers/divide")
     monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
-    ok("--ledger", app.url, *shlex.split(surge["command"])[1:], "--reason", "fixed", "--yes")
+    _, verb, *options = shlex.split(surge["command"])
+    ok("--ledger", app.url, verb, "plan", *options, "--reason", "fixed")  # a replay would wait for a worker
     assert [replay.selected for replay in app.plans.list()] == [20]
 
 

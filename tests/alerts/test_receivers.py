@@ -200,7 +200,8 @@ def test_text_from_tenants_stays_inside_code_blocks(service, field, code):
     if service == "slack":
         assert re.findall("<(.*?)[|>]", text) == [f"{CONSOLE}/failures?a=1&amp;b=2"]
     if code == "failing":
-        assert shlex.split(html.unescape(blocks[-1]))[-1] == MARKDOWN
+        [command] = [block for block in blocks if block.startswith("\nredrive why")]
+        assert shlex.split(html.unescape(command))[-1] == MARKDOWN
         assert "".join(blocks).count("pay here") >= 3, "the summary, the message and the command"
 
 
@@ -215,6 +216,11 @@ def test_long_notice_fits_and_no_command_is_cut(service, limit, code, length):
     assert len(text) <= limit
     assert CONSOLE in text
     assert len(re.findall("redrive (?:why|dead)", text)) == text.count("--tenant acme")
+
+
+@pytest.mark.parametrize("service", ["slack", "discord", "teams"])
+def test_other_incidents_are_listed(service):
+    assert "second incident" in str(render(service, notice_about("first incident", "second incident")))
 
 
 def test_digest_pages_nobody_and_lists_its_causes_elsewhere():

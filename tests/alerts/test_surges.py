@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+import re
 import shlex
 import threading
 from functools import partialmethod
@@ -50,6 +51,22 @@ class Mailer:
             [JobSpec("mail", {}, next(self._keys), tenant, policy=policy) for tenant in tenants], allow_unknown=True
         )
         asyncio.run(self._attempt(outcome))
+
+    def run_minutes(self, minutes, failing, succeeding, attempts=3):
+        """Send jobs each minute, of which some fail every attempt, and return the notices' codes."""
+        codes, policy = [], Policy(max_attempts=attempts, base="40s", cap="40s")
+        for _ in range(minutes):
+            self.app.enqueue_many(
+                [
+                    JobSpec("mail", {}, key, f"user{key}", policy=policy)
+                    for key in itertools.islice(self._keys, failing)
+                ],
+                allow_unknown=True,
+            )
+            asyncio.run(self._attempt(BUG))
+            self.send((TENANTS * 5)[:succeeding])
+            codes += self.news(20)
+        return codes
 
     def publish(self, tenants, outcome=OK, event_type="order.paid"):
         self.app.publish_many([Event(event_type, {}, next(self._keys), tenant=tenant) for tenant in tenants])
@@ -99,8 +116,10 @@ def test_outage_behind_a_trickle_is_announced_once_and_does_not_become_usual(mai
     _, first, second = mailer.notices
     assert (first["id"] == second["id"], second["waiting"], second["blockers"][0]["name"]) == (False, 20, "mail")
     monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=mailer.clock))  # for the CLI
-    ok("--ledger", mailer.app.url, *shlex.split(second["command"])[1:], "--reason", "fixed", "--yes")
-    assert [replay.selected for replay in mailer.app.plans.list()] == [60]
+    _, verb, *options = shlex.split(second["command"])
+    ok("--ledger", mailer.app.url, verb, "plan", *options, "--reason", "fixed")  # a replay would wait for a worker
+    [replay] = mailer.app.plans.list()
+    assert (replay.selected, 10 <= replay.halt_percent <= 20) == (60, True)
 
 
 @sqlite_only
@@ -209,6 +228,45 @@ def test_outage_is_announced_while_a_flaky_dependency_keeps_an_alert_open(mailer
     assert codes == ["surge"]
 
 
+@pytest.mark.parametrize(("url", "attempts"), [("postgres", 3), ("sqlite", 6)], indirect=["url"])
+def test_trickle_with_retries_is_announced_once_and_hides_no_surge(mailer, attempts):
+    codes = mailer.run_minutes(25, 1, 19, attempts)
+    assert (codes[-1], codes.count("failing") <= 1, len({notice["id"] for notice in mailer.notices})) == (
+        "dead_letters",
+        True,
+        1,
+    )
+    assert mailer.run_minutes(10, 7, 13, attempts) == ["surge"]
+    assert 3 < float(re.search(r"usual ([\d.]+)%", mailer.notices[-1]["summary"])[1]) < 8
+
+
+@sqlite_only
+@pytest.mark.parametrize("loss", ["scan", "replay", "retention"])
+def test_earlier_dead_letters_that_are_gone_still_count_as_usual(mailer, monkeypatch, loss):
+    def run_hour():
+        mailer.send(TENANTS * 5)
+        mailer.clock.advance("5m")
+        for tenant in TENANTS[:2]:
+            mailer.send(TENANTS)
+            mailer.send([*TENANTS[2:11], tenant], REFUSED)
+            mailer.clock.advance("5m")
+        mailer.clock.advance("45m")
+
+    for _ in range(4):
+        run_hour()
+    if loss == "scan":
+        monkeypatch.setattr(surges, "_MAX_SCANNED", 10)
+    elif loss == "replay":
+        mailer.app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE dead_letter SET state = 'redriven'"))
+    else:
+        mailer.app.dead_letters.discard(Selection(), reason="obsolete")
+        mailer.clock.advance("2h")
+        mailer.app.operations.purge(RetentionRules(dead=HOUR, cancelled=HOUR), actor="test")
+    mailer.send(TENANTS * 3)
+    mailer.send(TENANTS[:10], REFUSED)
+    assert "surge" not in mailer.news()
+
+
 def test_outage_of_the_teams_destination_is_a_surge(mailer):
     mailer.app.destinations.add("crm", DestinationSettings("https://crm.example/hook"))
     mailer.run_usual_hours(mailer.publish, ["default"] * 20)
@@ -253,6 +311,7 @@ def test_event_type_that_every_endpoint_rejects_is_a_surge_and_so_is_its_spread(
         codes += mailer.news()
     assert codes == ["surge"]
     assert "order.refunded" in mailer.notices[0]["summary"]
+    assert "HTTP 400" in mailer.notices[0]["summary"]
     for event_type in ("order.paid", "order.refunded"):
         mailer.publish(TENANTS[:6], REFUSED, event_type)
     assert (mailer.news("5m"), mailer.notices[-1]["update"]) == (["surge"], 1)

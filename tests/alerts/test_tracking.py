@@ -1,12 +1,12 @@
 """When alerts open and resolve, given a series of health reports."""
 
 import json
-from dataclasses import replace
+from dataclasses import fields, replace
 
 import pytest
 from tests.alerts.rig import blocker, report
 
-from redrive.alerts.conditions import Condition, find_conditions
+from redrive.alerts.conditions import Condition, Surge, find_conditions, surge_conditions
 from redrive.alerts.harm import Example, scope_id
 from redrive.alerts.tracking import AlertTracker
 from redrive.domain.units import DAY, SECOND
@@ -20,7 +20,7 @@ class Timeline:
         self.now, self.state = 10 * DAY, AlertTracker().to_json()
         self.latest, self.examples, self.is_receiver_down = {}, {}, False
 
-    def run(self, seconds, blockers=(), *, complete=True, step=10):
+    def run(self, seconds, blockers=(), *, complete=True, step=10, surges=()):
         """Report the same blockers for a while, and return the notices."""
         endpoint_ids = {incident.name for incident in blockers if incident.name.startswith("dst_")}
         notices = []
@@ -28,6 +28,7 @@ class Timeline:
             self.now += step * SECOND
             tracker, unsent = AlertTracker.from_json(self.state), self.latest if self.is_receiver_down else ()
             incidents = find_conditions(report(self.now, blockers), tracker.conditions, endpoint_ids, endpoint_ids)
+            incidents |= dict(surges)
             tracker.observe(incidents, self.examples, self.now, complete=complete, with_surges=True)
             tracker.end(self.examples, [], self.now, complete=complete)
             notices += tracker.due_notices(incidents, self.latest, unsent, "production", self.now, lambda alert: [])
@@ -166,6 +167,40 @@ def test_alerts_of_0_9_0_continue_without_a_notice(timeline):
     timeline.state = tracker.to_json()
     assert timeline.run(600, current) == []
     assert AlertTracker.from_json(timeline.state).alerts.keys() == set(keys)
+
+
+def surge(incident):
+    values = {field.name: getattr(incident, field.name) for field in fields(incident)}
+    return Surge(**values | {"id": f"surge_{incident.id}"})
+
+
+def test_collected_notice_begins_with_surges_and_new_causes(timeline):
+    current = []
+    for number in range(5):
+        current.append(blocker(str(number)))
+        assert len(timeline.run(40, current)) == 1
+    current += [blocker("report", "schedule_stuck"), blocker("sync", "dead_letters")]
+    surges = surge_conditions([], [surge(endpoint) for endpoint in endpoints(range(8))])
+    [notice] = timeline.run(60, current, surges=surges)
+    assert [entry["code"] for entry in notice["blockers"][:3]] == ["surge", "dead_letters", "schedule_stuck"]
+
+
+@pytest.mark.parametrize("subject", ["handler", "endpoints"])
+def test_surge_opens_its_own_alert_beside_one_of_0_9_0(timeline, subject):
+    if subject == "handler":
+        current, key = [blocker("mail", "dead_letters")], "dead_letters own/blk_dead_letters_mail"
+        surges = surge_conditions([surge(blocker("mail", "failing"))], [])
+    else:
+        current, key = endpoints(range(9)), "customer destinations/any"
+        surges = surge_conditions([], [surge(endpoint) for endpoint in current[1:]])
+    stored = {"key": key, "alert_id": "old", "first_seen_at": SECOND, "since_at": SECOND, "resolve_after_us": SECOND}
+    alerts = {"old": {"opened_at": SECOND, "notified_at": SECOND}}
+    timeline.state, timeline.latest = (
+        json.dumps({"conditions": {key: stored}, "alerts": alerts}),
+        {"old": {"update": 0}},
+    )
+    [notice] = timeline.run(60, current, surges=surges)
+    assert (notice["id"] == "old", notice["update"], notice["count"]) == (False, 0, 1 if subject == "handler" else 8)
 
 
 def test_stored_state_has_only_the_fields_that_0_9_0_can_read(timeline):

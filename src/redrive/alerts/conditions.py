@@ -36,6 +36,7 @@ _RECEIVER_FAULTS: Final = frozenset(
     {BlockerCode.FAILING, BlockerCode.BREAKER_OPEN, BlockerCode.THROTTLED, BlockerCode.DISABLED}
 )
 """The stages of one receiver's outage, which count as one incident."""
+_CAUSES: Final = (BlockerCode.HANGING, BlockerCode.SEQUENCE_STOPPED, BlockerCode.FAILING, BlockerCode.DEAD_LETTERS)
 _ALWAYS_FOUND: Final = (
     BlockerCode.NO_WORKER,
     BlockerCode.HANGING,
@@ -100,6 +101,11 @@ class Condition:
         return self.key.startswith(_SURGE)
 
     @property
+    def rank(self) -> int:
+        """The position in a notice: surges, then causes of failure, then other incidents."""
+        return 0 if self.is_surge else 1 if self.key.startswith(_CAUSES) else 2
+
+    @property
     def is_always_found(self) -> bool:
         """Whether a survey finds the cause even if it examines only part of the backlog."""
         return self.key.startswith(_ALWAYS_FOUND)
@@ -129,7 +135,7 @@ class Condition:
 
     def continues(self, other: Condition) -> bool:
         """Return whether this belongs to the alert of ``other``: it began with it, or the failing work has died."""
-        if other.is_dead_work and not self.is_surge:
+        if other.is_dead_work:
             return False
         has_died = self.is_dead_work and not other.is_surge
         return (has_died or abs(self.since_at - other.since_at) <= SAME_START_US) and self.overlaps(other)
@@ -137,7 +143,7 @@ class Condition:
     def repeats(self, other: Condition) -> bool:
         """Return whether this continues ``other`` without news. Deaths are news, and so is a surge of other work."""
         is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
-        return not (is_news or other.is_dead_work) and self.continues(other)
+        return not is_news and self.continues(other)
 
     def renames(self, other: Condition) -> bool:
         """Return whether ``other`` is the same cause under the key of release 0.9.0, which included a line number."""

@@ -68,6 +68,13 @@ def find_rise(periods: Sequence[Period]) -> Rise | None:
     return clearest if clearest and rises[0].recent.exceeds(clearest.usual) else None
 
 
+def has_doubled(periods: Sequence[Period], since_at: int) -> bool:
+    """Return whether the failures per success since a time are twice those of as many sorted ``periods`` before."""
+    start = sum(period.start_at < since_at for period in periods)
+    recent, earlier = _combine(periods[start:]), _combine(periods[max(0, 2 * start - len(periods)) : start])
+    return recent.failed * earlier.succeeded >= 2 * earlier.failed * recent.succeeded
+
+
 def _clarity(rise: Rise) -> tuple[bool, float]:
     return rise.recent.is_outage and rise.recent.failed >= MIN_STREAK, _evidence(*rise)
 

@@ -7,6 +7,7 @@ of deliveries to read, so that those which always fail cannot displace the other
 from __future__ import annotations
 
 import json
+import math
 import shlex
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
@@ -15,11 +16,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from redrive.alerts.conditions import PartialSurge, Surge
 from redrive.alerts.notices import shorten
-from redrive.alerts.shares import MIN_FAILURES, MIN_STREAK, Period, Rise, find_rise
+from redrive.alerts.shares import MIN_FAILURES, MIN_STREAK, Period, Rise, find_rise, has_doubled
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import ALERT, WEBHOOK
 from redrive.domain.identity import derive_id
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
+from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
 from redrive.insight.health.wording import failing, of_tenant, tenant_option
 from redrive.ledger.queries.ambiguity import find_recovery_options
@@ -41,8 +43,6 @@ _RETRY_US: Final = 3 * MINUTE
 _CLUSTER_US: Final = 4 * MINUTE
 _MAX_CLUSTER: Final = 100
 _OUTAGE_TENANTS: Final = 3
-_REPORT_DELAY_US: Final = 2 * SECOND
-"""Time by which the statistics can follow a failure."""
 _MAX_SCANNED: Final = 100_000
 """Number of dead letters to scan, and of deliveries that the subjects of one kind share."""
 _MAX_SAMPLE: Final = 2_000
@@ -51,6 +51,7 @@ _SMALL_SAMPLE: Final = 100
 """The most deliveries that are read of an endpoint, and the fewest of a tenant."""
 _MAX_LISTED: Final = 100
 _ALL_TYPES: Final = ""
+_MAX_HALT_PERCENT: Final = 90
 
 
 class _Failure(NamedTuple):
@@ -62,6 +63,9 @@ class _Failure(NamedTuple):
     destination: str
     tenant: str
     category: str
+    is_replayed: bool = False
+    delay_us: int = 0
+    """Time from ``at`` until it counted as a failure."""
 
 
 _Streaks = dict[tuple[str, str], list[_Failure]]
@@ -76,6 +80,7 @@ class _Result(NamedTuple):
     event_type: str | None
     failed_attempts: int
     """0 for a success."""
+    status: int | None
 
 
 class _Endpoint(NamedTuple):
@@ -100,10 +105,11 @@ class SurgeFinder:
 
     def in_own_work(self) -> list[Surge]:
         """Return the surges of handlers, single tenants' jobs and the team's destinations. Each outage has one."""
-        failures = self._read_failures()
+        history = self._read_failures()
+        failures = [failure for failure in history if not failure.is_replayed]
         jobs = [failure for failure in failures if failure.handler != WEBHOOK]
         streaks, surges, reported = self._find_streaks(jobs), [], set[_Failure]()
-        for (handler, category), rise, own in self._find_handler_rises(jobs):
+        for (handler, category), rise, own in self._find_handler_rises(jobs, history):
             tenants = [tenant for name, tenant in streaks if name == handler]
             is_one_tenant = len(tenants) == 1 and tenants != [DEFAULT_TENANT]
             if self._is_confirmed(rise, [job for job in own if not (is_one_tenant and job.tenant in tenants)]):
@@ -123,11 +129,13 @@ class SurgeFinder:
     def _read_failures(self) -> list[_Failure]:
         """Return the dead letters, and the retrying deliveries of ``failing`` incidents, oldest first."""
         rows = self._tx.rows(sql("surge_dead_letters"), (_MAX_SCANNED, ALERT, self._now - _HISTORY_US))
+        failures = [_Failure(*row) for row in rows]
         if self._failing:
             seqs, _ = find_backlog(self._tx, self._now, None, _MAX_SAMPLE, _MAX_SCANNED)
             retrying = self._tx.rows(sql("surge_retrying"), (int_array(self._tx, seqs), self._now - _RETRY_US))
-            rows = [*rows, *(row for row in retrying if not self._failing.isdisjoint(row[2:5]))]
-        return sorted(map(_Failure._make, rows))
+            failing = (_Failure(*row) for row in retrying if not self._failing.isdisjoint(row[2:5]))
+            failures += (failure._replace(delay_us=_RETRY_US) for failure in failing)
+        return sorted(failures)
 
     def _read_results(self, anchors: Mapping[str, int], max_sample: int) -> list[_Result]:
         """Return the results around one seq of each destination, as far back as retention has deleted none."""
@@ -168,16 +176,30 @@ class SurgeFinder:
             count -= sum(_largest_cluster(own) - 1 for own in by_tenant.values())
         return rise.recent._replace(failed=count).surges_above(rise.usual) and self._is_current(failures)
 
-    def _find_handler_rises(self, jobs: Sequence[_Failure]) -> Iterator[tuple[tuple[str, str], Rise, list[_Failure]]]:
+    def _find_handler_rises(
+        self, jobs: Sequence[_Failure], history: Sequence[_Failure]
+    ) -> Iterator[tuple[tuple[str, str], Rise, list[_Failure]]]:
         """Compare each category of failure separately, so that frequent retries do not hide rare rejections."""
         candidates = self._candidates(jobs, lambda job: (job.handler, job.category), MIN_FAILURES)
         rows = self._read_periods(handler for handler, _ in candidates)
-        for (handler, category), failures in candidates.items():
-            counts = (
-                Period(at, json.loads(categories).get(category, 0), succeeded)
-                for _, at, succeeded, categories in rows.get(handler, ())
+        if not rows:
+            return
+        unscanned = self._tx.rows(sql("surge_unscanned_death"), (_MAX_SCANNED,))
+        known_at = max(self._now - _HISTORY_US, complete_since(self._tx), *(at for (at,) in unscanned))
+        known_at = self._period_start(known_at)
+        known = _group(history, lambda job: (job.handler, job.category))
+        for subject, failures in candidates.items():
+            attempts = self._sum_periods(
+                Period(at, json.loads(categories).get(subject[1], 0), succeeded)
+                for _, at, succeeded, categories in rows.get(subject[0], ())
             )
-            yield from self._find_rise((handler, category), counts, failures)
+            counts = _count_jobs(
+                attempts, [self._period_start(job.at + job.delay_us) for job in known[subject]], known_at
+            )
+            for _, rise, own in self._find_rise(subject, counts, failures):
+                # Earlier jobs that retries cured late have left no failure, so retrying ones alone prove no rise.
+                if own and (not own[-1].delay_us or has_doubled(attempts, self._period_start(own[0].at))):
+                    yield subject, rise, own
 
     def _find_destination_rises(self, failures: Sequence[_Failure]) -> Iterator[tuple[str, Rise, list[_Failure]]]:
         addressed = (failure for failure in failures if failure.destination)
@@ -190,15 +212,21 @@ class SurgeFinder:
     def _find_rise(
         self, subject: K, counts: Iterable[Period], failures: Sequence[_Failure]
     ) -> Iterator[tuple[K, Rise, list[_Failure]]]:
-        """Apply the rule to a subject's counts by minute, or by hour if they are old. Add the rise's ``failures``."""
+        """Apply the rule to a subject's counts, and add the rise's ``failures``."""
+        if rise := find_rise(self._sum_periods(counts)):
+            since_at = rise.recent.start_at
+            yield subject, rise, [failure for failure in failures if failure.at + failure.delay_us >= since_at]
+
+    def _sum_periods(self, counts: Iterable[Period]) -> list[Period]:
         failed, succeeded = Counter[int](), Counter[int]()
         for at, failed_count, succeeded_count in counts:
-            start_at = at - at % (MINUTE if at >= self._minutes_since else HOUR)
-            failed[start_at] += failed_count
-            succeeded[start_at] += succeeded_count
-        if rise := find_rise([Period(at, failed[at], succeeded[at]) for at in sorted(failed + succeeded)]):
-            since_at = rise.recent.start_at - _REPORT_DELAY_US
-            yield subject, rise, [failure for failure in failures if failure.at >= since_at]
+            failed[self._period_start(at)] += failed_count
+            succeeded[self._period_start(at)] += succeeded_count
+        return [Period(at, failed[at], succeeded[at]) for at in sorted(failed + succeeded)]
+
+    def _period_start(self, at: int) -> int:
+        """Return the start of a time's minute, or of its hour if it is old."""
+        return at - at % (MINUTE if at >= self._minutes_since else HOUR)
 
     def _find_streaks(self, jobs: Sequence[_Failure]) -> _Streaks:
         """Return the failures of each handler and tenant whose jobs succeeded before, and now all fail."""
@@ -250,7 +278,9 @@ class SurgeFinder:
         options = f"--{scope} {shlex.quote(name)}{tenant_option(tenant)}"
         options += f" --category {category}" if category else ""
         option = find_recovery_options(self._tx, [newest])[newest]
-        command = f"redrive recover {options} --since {format_iso(since_at)}{option}"
+        # Only "replay" has the option, and only "recover" retries waiting deliveries.
+        halt = _halt_option(rise) if rise and not any(failure.delay_us for failure in failures) else ""
+        command = f"redrive {'replay' if halt else 'recover'} {options} --since {format_iso(since_at)}{option}{halt}"
         return _surge(
             scope,
             name,
@@ -284,7 +314,18 @@ class SurgeFinder:
         if surging[_ALL_TYPES] and len(types) != 1:
             types = []
         failed = {row.id: row for event_type in (*types, _ALL_TYPES) for row in surging[event_type]}
-        return list(_describe_endpoints(list(failed.values()), shorten(", ".join(types), 200))) if failed else []
+        statuses = Counter(
+            result.status
+            for result in results
+            if result.failed_attempts
+            and result.destination in failed
+            and result.at > failed[result.destination].succeeded_at
+            and (not types or result.event_type in types)
+        )
+        status = max(statuses, key=statuses.__getitem__, default=None)
+        return (
+            list(_describe_endpoints(list(failed.values()), shorten(", ".join(types), 200), status)) if failed else []
+        )
 
     def _fail_together(self, endpoints: Sequence[_Endpoint], minimum: int) -> list[_Endpoint]:
         """Return the endpoints that have begun to fail since some time, if they are most of those tried since."""
@@ -308,6 +349,23 @@ class SurgeFinder:
         return []
 
 
+def _count_jobs(attempts: Sequence[Period], failed_at: Sequence[int], known_at: int) -> Iterator[Period]:
+    """Count failed jobs instead of ``attempts``. Until ``known_at`` some may be missing, so estimate those."""
+    known = [Period(at, 1) for at in failed_at if at > known_at]
+    known_attempts = sum(period.failed for period in attempts if period.start_at > known_at)
+    jobs_per_attempt = len(known) / known_attempts if len(known) < known_attempts else 1
+    yield from known
+    for period in attempts:
+        yield period._replace(failed=0 if period.start_at > known_at else round(period.failed * jobs_per_attempt))
+
+
+def _halt_option(rise: Rise) -> str:
+    """Return the option that lets a replay pass the jobs that would have failed anyway, with a margin for chance."""
+    share = rise.usual.share / rise.recent.share
+    percent = math.ceil(100 * (share + 3 * math.sqrt(share * (1 - share) / DEFAULT_CANARY_SIZE)))
+    return f" --halt-at {min(percent, _MAX_HALT_PERCENT)}" if percent > HALT_PERCENT else ""
+
+
 def _state_after(endpoint: _Endpoint, results: Sequence[_Result]) -> _Endpoint:
     """Return an endpoint's state for one event type, given the sorted results of that type."""
     succeeded_at = max((result.at for result in results if not result.failed_attempts), default=0)
@@ -317,10 +375,11 @@ def _state_after(endpoint: _Endpoint, results: Sequence[_Result]) -> _Endpoint:
     return endpoint._replace(failing_since=since_at, failed_attempts=attempts, succeeded_at=succeeded_at)
 
 
-def _describe_endpoints(failed: Sequence[_Endpoint], types: str) -> Iterator[Surge]:
+def _describe_endpoints(failed: Sequence[_Endpoint], types: str, status: int | None) -> Iterator[Surge]:
     since_at = min(row.failing_since or 0 for row in failed)
     events = f" for events of type {types}" if types else ""
     summary = f"most of the customers' endpoints that were healthy now fail{events}"
+    summary += f", most often with HTTP {status}" if status else ""
     remedy = "check your last deploy, the signing secrets and the network; list the failures"
     command = "redrive failures"
     yield _surge(

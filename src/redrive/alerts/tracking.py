@@ -190,7 +190,8 @@ class AlertTracker:
     def _plan(self, unsent: Container[str], now: int) -> Iterator[_PlannedNotice]:
         """Yield the pending notices, the most important first. An alert's notice waits for its previous one."""
         for condition in self._unreported():
-            alert_id = self._find_alert(condition, Condition.continues)
+            # A surge must page, which an update does not, and any of these notices could include it.
+            alert_id = None if self.has_unreported_surge else self._find_alert(condition, Condition.continues)
             yield _PlannedNotice(self._news_at(condition), None if alert_id in unsent else alert_id, condition)
         for condition in self._present():
             if condition.has_returned and condition.alert_id is not None and condition.alert_id not in unsent:
@@ -210,13 +211,14 @@ class AlertTracker:
                 condition.alert_id = alert_id
                 news.add(condition.key)
         self.alerts.setdefault(alert_id, Alert(opened_at=now, notified_at=now)).notified_at = now
-        blockers: dict[str, WorkBlocker] = {}
-        for key in sorted(incidents, key=lambda key: (key not in news, self.conditions[key].is_surge)):
+        listed: list[tuple[bool, WorkBlocker]] = []
+        for key in sorted(incidents, key=lambda key: (key not in news, self.conditions[key].rank)):
             if (condition := self.conditions[key]).alert_id == alert_id:
                 condition.has_returned = False
                 condition.victim = sole_victim(incidents[key])
-                blockers |= {blocker.id: blocker for blocker in incidents[key]}
-        return list(blockers.values())
+                listed += [(position > 0, blocker) for position, blocker in enumerate(incidents[key])]
+        listed.sort(key=lambda entry: entry[0])  # a large condition must not displace the others
+        return list({blocker.id: blocker for _, blocker in listed}.values())
 
     def _find_alert(self, condition: Condition, matches: Callable[[Condition, Condition], bool]) -> str | None:
         reported = (other for other in self.conditions.values() if other.alert_id)

@@ -37,7 +37,7 @@ from redrive.insight.health.causes import (
     gate_of,
     sole_tenant,
 )
-from redrive.insight.health.dead_work import add_dead_letters
+from redrive.insight.health.dead_work import add_dead_letters, find_unacknowledged
 from redrive.insight.health.overdue_schedules import find_overdue_schedules
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
@@ -218,6 +218,9 @@ class _Survey:
             dying = set() if for_alerts else handlers  # an alert reports dead work only as dead letters
             groups = [group for group in groups if group.waiting or (dying and group.handler in (None, *dying))]
             needs_waiting = WEBHOOK not in dying
+            failing = [group for group in groups if group.state is FailureState.FAILING and cause_of(group)]
+            if for_alerts and handlers and failing:  # their dead letters announce these causes, and a rise is a surge
+                expected |= find_unacknowledged(self._tx, self._tenant, failing)
         self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
         latest: dict[FailureCause | str, FailureGroup] = {}
         for group in sorted(groups, key=lambda group: -group.last_seen_at):

@@ -2,11 +2,15 @@
 
 -- name: surge_dead_letters
 -- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
-SELECT died_at, seq, handler, destination, tenant, category
+SELECT died_at, seq, handler, destination, tenant, category, state = 'redriven'
 FROM (SELECT died_at, seq, handler, destination, tenant, category, state, cause FROM {schema}.dead_letter
       ORDER BY dead_letter DESC LIMIT $1::bigint) AS l
-WHERE died_at >= $3::bigint AND state <> 'redriven' AND cause <> 'imported' AND handler <> $2::text
+WHERE died_at >= $3::bigint AND cause <> 'imported' AND handler <> $2::text
   AND destination NOT IN (SELECT destination_id FROM {schema}.managed_endpoint)
+
+-- name: surge_unscanned_death
+-- The time of the newest dead letter that surge_dead_letters does not reach. $1 dead letters to scan
+SELECT died_at FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT 1 OFFSET $1::bigint
 
 -- name: surge_retrying
 -- Those of some deliveries that are unfinished although they first failed before a time. Flag 128 marks a snooze.
@@ -60,7 +64,9 @@ FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, value ->> 2 AS seq F
 SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
         FROM {schema}.attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
        j.destination, (SELECT event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
-       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE greatest(s.attempt, 1) END
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE greatest(s.attempt, 1) END,
+       CASE WHEN s.disposition NOT IN (2, 3)
+            THEN (SELECT max(a.status + 0) FROM {schema}.attempt a WHERE a.seq = d.seq AND a.generation = s.generation) END
 FROM (SELECT key AS destination, value::bigint AS seq FROM json_each_text($1::text::json) OFFSET 0) AS j
 CROSS JOIN LATERAL (
   (SELECT seq, event_seq FROM {schema}.delivery
@@ -77,7 +83,9 @@ WHERE s.disposition <> 5
 SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
         FROM attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
        j.key, (SELECT event_type FROM event e WHERE e.event_seq = d.event_seq),
-       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE max(s.attempt, 1) END
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE max(s.attempt, 1) END,
+       CASE WHEN s.disposition NOT IN (2, 3)
+            THEN (SELECT max(a.status + 0) FROM attempt a WHERE a.seq = d.seq AND a.generation = s.generation) END
 FROM json_each(?1) j CROSS JOIN delivery d CROSS JOIN delivery_state s
 WHERE s.seq = d.seq AND s.disposition + 0 <> 5 AND d.seq IN (
   SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = j.key AND seq <= j.value
