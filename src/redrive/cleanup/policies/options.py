@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final
 
@@ -15,6 +16,7 @@ from redrive.cleanup.policies.policy import (
     AfterDelete,
     Child,
     Columns,
+    DeclaredReference,
     Health,
     Holds,
     RetentionPolicy,
@@ -45,6 +47,10 @@ from redrive.ledger.tables.schedule_timing import time_zone
 
 _MAX_TIMEOUT_MS: Final = 600_000
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
+_REFERENCE_PATTERN: Final = re.compile(
+    r"\s*(?P<table>[\w.]+)(?:\.(?P<column>\w+)|\s*\((?P<columns>[^()]+)\))\s*->"
+    r"\s*(?P<to>[\w.]+)\s*(?:\((?P<referred>[^()]+)\)\s*)?"
+)
 _MAX_KEEP_YEARS: Final = 999
 _PERCENT_PATTERN: Final = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,6})?) ?%")
 _REQUIRED_OPTIONS: Final = {
@@ -188,6 +194,27 @@ def _read_children(raw: object, option: str) -> dict[str, tuple[Child, ...]]:
             raise InvalidInput(message, param="children", hint=hint if child.holds else "remove its children")
         by_action[action].append(child)
     return {"children": tuple(by_action["delete"]), "set_null": tuple(by_action["set_null"])}
+
+
+def _read_references(raw: object, option: str) -> tuple[DeclaredReference, ...]:
+    lines = raw if isinstance(raw, list | tuple) else [raw]
+    return tuple(dict.fromkeys(_read_reference(line, option) for line in lines))
+
+
+def _read_reference(line: object, option: str) -> DeclaredReference:
+    """Parse ``table.column -> table``. Either side may list its columns in parentheses."""
+    if isinstance(line, str) and (match := _REFERENCE_PATTERN.fullmatch(line)):
+        columns, referred = (
+            tuple(name.strip() for name in names.split(",")) if names else ()
+            for names in (match["column"] or match["columns"], match["referred"])
+        )
+        with suppress(InvalidInput):
+            for names in filter(None, (columns, referred)):
+                _read_columns(names, option)
+            table, to = _read_identifier(match["table"], option, 2), _read_identifier(match["to"], option, 3)
+            return DeclaredReference(table, columns, to, referred)
+    hint = 'write "orders.user_id -> users", "orders.email -> users.email" or "lines(shop, no) -> orders(shop, no)"'
+    raise InvalidInput(f"{option} has an invalid entry: {line!r}", param=option, hint=hint)
 
 
 def _has_options(raw: object, *options: str) -> bool:
@@ -438,6 +465,11 @@ OPTIONS: Final = options_of(
     ),
     rate=Option(
         _read_rate, 'Maximum rows per second across all workers, such as ``"500/s"``.', default_text="unlimited"
+    ),
+    references=Option(_read_references, 'References that have no foreign key, such as ``"orders.user_id -> users"``.'),
+    not_references=Option(
+        _qualified_names_reader(3),
+        "Columns that only look like references, as ``table.column``, and tables that ``where`` only reads.",
     ),
     not_owned_by=Option(_qualified_names_reader(3), "Foreign-key columns through which legal holds are not inherited."),
     delete_unexpired=Option(

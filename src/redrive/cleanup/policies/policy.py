@@ -127,6 +127,23 @@ class Child:
 
 
 @dataclass(frozen=True, slots=True)
+class DeclaredReference:
+    """A reference that the schema lacks. Sweeps and restores treat it as a foreign key without an ON DELETE action."""
+
+    table: str
+    columns: tuple[str, ...]
+    to: str
+    """The referred table. If ``referred`` is empty, the name may end with a column."""
+    referred: tuple[str, ...] = ()
+    """The referred columns. Defaults to the primary key."""
+
+    def __str__(self) -> str:
+        columns = f"({', '.join(self.columns)})" if self.columns[1:] else f".{self.columns[0]}"
+        referred = f"({', '.join(self.referred)})" if self.referred else ""
+        return f"{self.table}{columns} -> {self.to}{referred}"
+
+
+@dataclass(frozen=True, slots=True)
 class Tenants:
     """The application's tenants table, and the column that identifies a tenant."""
 
@@ -238,6 +255,10 @@ class RetentionPolicy:
     """How long the report and receipts of a finished sweep are kept. None keeps them forever."""
     timezone: str | None = None
     """The IANA zone of times that are stored without one. None assumes UTC or the server's, whichever deletes less."""
+    references: tuple[DeclaredReference, ...] = ()
+    """References without a foreign key. They apply to every policy of the database."""
+    not_references: tuple[str, ...] = ()
+    """Columns that only look like references, as ``table.column``, and tables that ``where`` only reads."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -405,10 +426,11 @@ def last_name(table: str) -> str:
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
+    | {"not_references"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
-    | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever"}
+    | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever", "references", "not_references"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 
