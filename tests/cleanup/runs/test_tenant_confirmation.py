@@ -125,4 +125,4 @@ def test_commands_name_the_next_step(swept: Swept, tmp_path: Path, monkeypatch: 
     shown = output("show", second)
     assert "2 of 2 ended (2 stopped early)" in shown
     assert f"sweep resume {second}" in shown
-    assert ["unblock" in output("check", "notes", *flags) for flags in ([], ["--notes"])] == [True, False]
+    assert ["unblock" in output(command, "notes") for command in ("plan", "check")] == [True, False]

@@ -155,11 +155,16 @@ def test_role_sweeps_with_the_required_grants_and_restores_with_the_advised_ones
 
 
 @pytest.mark.full_except("sqlite")
-def test_command_prints_problems_first_and_notes_on_request(shop: Shop) -> None:
+def test_command_prints_problems_first_then_consequences_and_other_notes_on_request(shop: Shop) -> None:
     shop.add("acme", 200, 2)
     shop.do("CREATE TABLE pin (note INTEGER REFERENCES note (id) ON DELETE SET NULL CHECK (note IS NOT NULL))")
-    assert "pin.note" not in ok("sweep", "check").out
-    assert "pin.note" in ok("sweep", "check", "--notes").out
+    notes = [finding for finding in ok("sweep", "check", "-o", "json").json["items"] if finding["is_note"]]
+    plain, full = ok("sweep", "check").out, ok("sweep", "check", "--notes").out
+    assert "pin.note" in plain
+    assert {(note["is_consequence"], note["what"] in plain, note["what"] in full) for note in notes} == {
+        (True, True, True),
+        (False, False, True),
+    }
     assert "2 rows" in ok("sweep", "check", "--rehearse", "--no-counts").out
     shop.do("INSERT INTO pin SELECT id FROM note")
     result = run("sweep", "check", "--rehearse", "-o", "json")

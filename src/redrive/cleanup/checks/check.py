@@ -20,7 +20,7 @@ from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.row_security import check_row_security
 from redrive.cleanup.checks import privileges, replication
 from redrive.cleanup.checks.hold_advice import past_hold_times, undeclared_holds
-from redrive.cleanup.checks.hold_check import Problem, SchemaNote, note, try_hold
+from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, consequence, note, try_hold
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import polymorphic_problems
@@ -65,13 +65,16 @@ class PolicyFinding(Record):
     hint: str | None = None
     is_note: bool = False
     """Whether it only describes how the policy applies to the schema, and needs no action."""
+    is_consequence: bool = False
+    """Whether it is a note about a sweep's effects, such as a cascade or one policy blocking another."""
 
 
 def check_policy(db: Connection, policy: RetentionPolicy, *, read_only: bool = False) -> Iterator[PolicyFinding]:
     """Yield a policy's errors, warnings and notes. Unless ``read_only``, insert a trial hold and roll it back."""
     try:
         for problem in _find_problems(db, policy, read_only=read_only):
-            yield PolicyFinding(policy.name, *problem, is_note=isinstance(problem, SchemaNote))
+            is_note, is_consequence = isinstance(problem, SchemaNote), isinstance(problem, Consequence)
+            yield PolicyFinding(policy.name, *problem, is_note=is_note, is_consequence=is_consequence)
     except ConfigError as exc:
         yield PolicyFinding(policy.name, True, exc.message, exc.hint)
 
@@ -212,19 +215,21 @@ def _reference_notes(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Describe the effects of foreign keys, and of the policies of child tables."""
     for node in graph.nodes:
         if not node.declared:
-            yield note(f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE")
+            yield consequence(f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE")
         if reasons := _child_keep_reasons(node):
-            yield note(
+            yield consequence(
                 f"a row of {graph.root.table} stays while one of its rows in {node.table} {', or '.join(reasons)}",
                 f'to delete those rows too, add "{node.table}" to the delete_unexpired of {graph.policy.name}',
             )
         for reference in node.references:
             name = f"{reference.link.table}.{', '.join(reference.link.columns)}"
-            yield note(f"a row of {node.table} stays while {name} refers to it", _unblock_hint(catalog, reference))
+            yield consequence(
+                f"a row of {node.table} stays while {name} refers to it", _unblock_hint(catalog, reference)
+            )
     for inherited in graph.inherited_holds:
         yield note(str(inherited))
     for link in graph.nullified:
-        yield note(f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted")
+        yield consequence(f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted")
 
 
 def _child_keep_reasons(node: Node) -> list[str]:
@@ -276,7 +281,7 @@ def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Proble
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
-            yield note(f"rows without {policy.table}.{column['name']} never expire")
+            yield consequence(f"rows without {policy.table}.{column['name']} never expire")
 
 
 def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:

@@ -44,6 +44,15 @@ def note(what: str, hint: str | None = None) -> SchemaNote:
     return SchemaNote(stops=False, what=what, hint=hint)
 
 
+class Consequence(SchemaNote):
+    """A note that ``sweep check`` always prints, because it says which rows a sweep keeps, deletes or changes."""
+
+
+def consequence(what: str, hint: str | None = None) -> Consequence:
+    """Build a note that ``sweep check`` prints without ``--notes``."""
+    return Consequence(stops=False, what=what, hint=hint)
+
+
 def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy, *, read_only: bool = False) -> list[Problem]:
     """Test that the policy's legal hold tables protect rows. Leaves the database unchanged.
 

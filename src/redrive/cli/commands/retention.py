@@ -53,7 +53,7 @@ def check(
         bool, typer.Option("--no-counts", help="Skip the row counts, which read whole tables")
     ] = False,
     notes: Annotated[
-        bool, typer.Option("--notes", help="Also print notes, such as cascades and the references that block rows")
+        bool, typer.Option("--notes", help="Also print minor notes, such as assumed time zones and inherited holds")
     ] = False,
     rehearse: Annotated[
         bool,
@@ -84,7 +84,7 @@ def check(
         for rehearsal in rehearsals:
             print_rehearsal(session.out, rehearsal)
         for impact in impacts:
-            print_impact(session.out, impact, suggest_notes=not notes)
+            print_impact(session.out, impact, suggest_check=False)
     else:
         details = {"impacts": [impact.as_dict() for impact in impacts]}
         if rehearse:

@@ -15,11 +15,9 @@ if TYPE_CHECKING:
 
 
 def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:
-    """Print a check's errors and warnings, followed by its notes or their number."""
-    visible = [finding for finding in findings if with_notes or not finding.is_note]
-    if not visible:
-        out.line("no problems found")
-    elif out.is_piped:
+    """Print a check's errors and warnings, its consequences, and its other notes or their number."""
+    visible = [finding for finding in findings if with_notes or finding.is_consequence or not finding.is_note]
+    if visible and out.is_piped:
         rows = [
             [finding.policy, "stops it" if finding.stops else "note", finding.what, finding.hint or ""]
             for finding in visible
@@ -31,8 +29,10 @@ def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes
             out.line(f"{finding.policy}: {level}: {finding.what}")
             if finding.hint:
                 out.line(f"  {finding.hint}")
+    if all(finding.is_note for finding in findings):
+        out.line("no problems found")
     if hidden_count := len(findings) - len(visible):
-        out.note(f"add --notes to print {plural(hidden_count, 'note')} about the schema")
+        out.note(f"add --notes to print {plural(hidden_count, 'more note')} about the schema")
 
 
 def print_rehearsal(out: Output, rehearsal: PolicyRehearsal) -> None:
@@ -56,13 +56,13 @@ def describe_held(count: int) -> str:
     return f", and keep {count:,} held" if count else ""
 
 
-def print_impact(out: Output, impact: Impact, *, suggest_notes: bool = True) -> None:
+def print_impact(out: Output, impact: Impact, *, suggest_check: bool = True) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
     out.line(f"{impact.policy}: the policy covers rows {describe_cutoff(impact)}")
-    print_impact_counts(out, impact, suggest_notes=suggest_notes)
+    print_impact_counts(out, impact, suggest_check=suggest_check)
 
 
-def print_impact_counts(out: Output, impact: Impact, *, suggest_notes: bool = True) -> None:
+def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = True) -> None:
     """Print a sweep's affected tables, holds and warnings."""
     from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
     from redrive.cleanup.selection.impact import format_percent
@@ -93,8 +93,8 @@ def print_impact_counts(out: Output, impact: Impact, *, suggest_notes: bool = Tr
         out.line("no legal holds are configured")
     for table, count in impact.blocked_by.items():
         out.line(f"blocked by {table}: {plural(count, 'expired row')}")
-    if impact.blocked_by and suggest_notes:
-        out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy} --notes")
+    if impact.blocked_by and suggest_check:
+        out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy}")
     if impact.invalid_period_tenants:
         out.warn(describe_invalid_periods(impact.invalid_period_tenants))
     if impact.warning:
