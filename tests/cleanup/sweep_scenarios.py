@@ -22,6 +22,8 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 FUTURE = datetime(2999, 1, 1, tzinfo=UTC)
 KEEP_DAYS = 100
+FIRST_PLAIN_SEED = 50
+"""Even seeds from this one on have no ON DELETE actions, so declared references can replace every foreign key."""
 AGES = [
     *(DUE - timedelta(days=days) for days in (-5, 10, 60, KEEP_DAYS, 150, 250, *[400] * 10, *range(500, 520))),
     DUE - timedelta(days=KEEP_DAYS, hours=1),
@@ -72,7 +74,17 @@ class NaiveTime(sa.TypeDecorator[datetime]):
 class Scenario:
     """A random database. ``swept`` is its main policy, and ``models`` predicts the result of each policy to run."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, declares_references: bool = False) -> None:
+        """With ``declares_references``, policies declare each foreign key without an action, which the schema omits."""
+        self._declares_references = declares_references
+        self._has_actions = seed < FIRST_PLAIN_SEED or seed % 2 == 1
+        self._references: list[str] = []
+        self._generate(seed)
+        names = list(self.policies)
+        for number, reference in enumerate(self._references):  # it must not matter which policy declares it
+            self.policies[names[number % len(names)]].setdefault("references", []).append(reference)
+
+    def _generate(self, seed: int) -> None:
         self._random = random.Random(seed)
         self._pick = self._random.choice
         self._serials = itertools.count(1)
@@ -136,6 +148,20 @@ class Scenario:
             remaining = set(db.scalars(sa.union_all(*queries)))
         return {row["serial"] for table in self._tables for row in table.rows} - remaining
 
+    def delete_unused_parents(self, engine: sa.Engine) -> None:
+        """Delete a third of the rows that no live row refers to, as an application might, unaware of the archive."""
+        deleted = self.deleted(engine)
+        with engine.begin() as db:
+            for table in (table for table in self._tables if table.links):
+                referred = {
+                    tuple(row[column] for column in link.columns)
+                    for link in table.links
+                    for row in link.table.rows
+                    if row["serial"] not in deleted
+                }
+                serials = [row["serial"] for row in table.rows[::3] if table.key_of(row) not in referred]
+                db.execute(self._sql(table).delete().where(self._sql(table).c.serial.in_(serials)))
+
     def describe(self, serials: set[int]) -> list[tuple[str, Row]]:
         return [(table.name, row) for table in self._tables for row in table.rows if row["serial"] in serials]
 
@@ -195,12 +221,19 @@ class Scenario:
             targets.append(self._pick(candidates) if self._chance(share) else None)
         columns = self._reference(table, parent, targets)
         if on_delete:
-            key = [self._sql(parent).c[part] for part in parent.key]
-            self._sql(table).append_constraint(sa.ForeignKeyConstraint(columns, key, ondelete=on_delete))
+            on_delete = on_delete if self._has_actions else "NO ACTION"
+            self._foreign_key(table, columns, parent, on_delete)
         link = Link(table, columns, parent, on_delete)
         parent.links.append(link)
         table.outgoing.append(link)
         return link
+
+    def _foreign_key(self, table: Table, columns: tuple[str, ...], parent: Table, on_delete: str) -> None:
+        if self._declares_references and on_delete in ("NO ACTION", "RESTRICT"):
+            self._references.append(f"{table.name}({', '.join(columns)}) -> {parent.name}({', '.join(parent.key)})")
+        else:
+            key = [self._sql(parent).c[part] for part in parent.key]
+            self._sql(table).append_constraint(sa.ForeignKeyConstraint(columns, key, ondelete=on_delete))
 
     def _add_owners(self, table: Table, actions: list[str]) -> None:
         """Add a chain of tables above a table. Each may have a policy with holds, and may refer to itself."""
@@ -220,7 +253,7 @@ class Scenario:
         """Add a tree of child tables. ``options`` is None below a cascade that the policy does not declare."""
         for _ in range(self._pick({1: [0, 1, 1, 2, 2], 2: [0, 1, 1, 2], 3: [0, 1], 4: [0]}[depth])):
             table, declared = self._entity(24), None
-            if options is None or self._chance(0.3):
+            if options is None or (self._chance(0.3) and self._has_actions):
                 self._link(table, parent, "CASCADE")
             else:
                 on_delete = self._pick([None, "NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
@@ -249,7 +282,7 @@ class Scenario:
         self._index(projects, "tenant")
         serials = [projects.rows[number % 6]["serial"] for number in range(len(self._root.rows))]
         self._column(self._root, "project_id", sa.Integer, serials)
-        self._sql(self._root).append_constraint(sa.ForeignKeyConstraint(["project_id"], [self._sql(projects).c.serial]))
+        self._foreign_key(self._root, ("project_id",), projects, "NO ACTION")
         self._index(self._root, "project_id", "at", *self._root.key)
 
     # Policies

@@ -10,11 +10,15 @@ import pytest
 FULL_SEEDS = range(20)
 
 
+def selected_seeds() -> list[int]:
+    """Return the seeds in ``TEST_SEEDS``, if any."""
+    ranges = [part.partition("-") for part in os.environ.get("TEST_SEEDS", "").split(",") if part]
+    return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+
+
 def cases(default_seeds: Mapping[str, Collection[int]]) -> list[object]:
     """Return (ledger kind, seed) pairs: each kind's default seeds, and more that are marked ``full``."""
-    if selected := os.environ.get("TEST_SEEDS"):
-        ranges = [part.partition("-") for part in selected.split(",")]
-        chosen = [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+    if chosen := selected_seeds():
         return [(kind, seed) for kind in default_seeds for seed in chosen]
     return [
         pytest.param(kind, seed, marks=() if seed in seeds else pytest.mark.full)

@@ -1,35 +1,88 @@
-"""Sweeps of generated schemas, with related policies and legal holds at any level, agree with a reference model."""
+"""Sweeps of generated schemas, with related policies and legal holds at any level, agree with a reference model.
+
+Each schema runs with foreign keys, and with declared references instead. ``TEST_SEEDS=0-199`` chooses other seeds.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterator
 from datetime import timedelta
+from pathlib import Path
 from random import Random
 
 import pytest
+from tests.cleanup.archive_support import contents
 from tests.cleanup.sweep_model import DUE
 from tests.cleanup.sweep_scenarios import Scenario
+from tests.state_machine.seeds import selected_seeds
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
 
-QUICK_SEEDS = range(10)
-FULL_SEEDS = range(10, 50)
+SEEDS = selected_seeds() or range(60)
 MAX_OTHER_POLICIES = 2
 
 
 @pytest.mark.full
 @pytest.mark.promise("sweep-keeps-what-is-held")
-@pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.full) for seed in FULL_SEEDS)])
-def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int) -> None:
-    scenario = Scenario(seed)
+@pytest.mark.parametrize("links", ["keys", "references"])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int, links: str) -> None:
+    scenario = Scenario(seed, declares_references=links == "references")
     scenario.create(swept.engine)
-    rng = Random(seed)
+    with swept.app(**scenario.policies) as app:
+        for name in policies_to_run(scenario, Random(seed)):
+            sweep_to_completion(swept, app, scenario, name)
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite-50", "postgres-50")
+@pytest.mark.promise("sweep-declared-references")
+@pytest.mark.parametrize("seed", SEEDS)
+def test_declared_references_give_the_same_deletions_holds_and_restores_as_foreign_keys(
+    swept: Swept, seed: int, tmp_path: Path
+) -> None:
+    with_keys = list(sweep_and_restore(swept, Scenario(seed), Random(seed)))
+    (folder := tmp_path / "references").mkdir()
+    if is_postgres := swept.engine.name == "postgresql":
+        swept.do("DROP SCHEMA public, redrive_cleanup CASCADE", "CREATE SCHEMA public")
+    twin = Swept.at(swept.url if is_postgres else f"sqlite:///{folder}/shop.db", folder)
+    try:
+        assert list(sweep_and_restore(twin, Scenario(seed, declares_references=True), Random(seed))) == with_keys
+    finally:
+        twin.engine.dispose()
+
+
+def policies_to_run(scenario: Scenario, rng: Random) -> list[str]:
     other_policies = [name for name in scenario.models if name != "swept"]
     names = ["swept", *rng.sample(other_policies, min(MAX_OTHER_POLICIES, len(other_policies)))]
     rng.shuffle(names)
+    return names
+
+
+def sweep_and_restore(swept: Swept, scenario: Scenario, rng: Random) -> Iterator[object]:
+    """Run some policies, most of them with an archive, restore their sweeps in any order, and yield each outcome."""
+    scenario.create(swept.engine)
+    names, archived_sweeps = policies_to_run(scenario, rng), []
+    scenario.policies["swept"]["partition"] = 50_000  # otherwise the order of a tenant's batches can vary
+    for name in names:
+        if "soft_delete" not in scenario.policies[name] and (name == names[0] or rng.random() < 0.6):
+            scenario.policies[name]["archive"] = "30d"
     with swept.app(**scenario.policies) as app:
         for name in names:
-            sweep_to_completion(swept, app, scenario, name)
+            sweep = app.sweeps.run(name, DUE).id
+            app.run(until_idle=True)
+            report = app.sweeps.show(sweep)
+            assert report.open == 0
+            yield name, report.deleted, report.children, report.held, contents(swept)
+            if "archive" in scenario.policies[name] and report.deleted:
+                archived_sweeps.append(sweep)
+        scenario.delete_unused_parents(swept.engine)
+        for sweep in rng.sample(archived_sweeps, len(archived_sweeps)):
+            restore = app.sweeps.restore(sweep, reason="test", allow_cross_tenant=True)
+            conflicts = Counter((conflict.key, conflict.kind) for conflict in restore.conflicts)
+            yield sweep, restore.restored, restore.references, conflicts, contents(swept)
 
 
 def sweep_to_completion(swept: Swept, app: Redrive, scenario: Scenario, name: str) -> None:

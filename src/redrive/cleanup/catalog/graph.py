@@ -212,6 +212,11 @@ class Node:
         """Whether the path lacks a foreign key, so that locking it does not keep others from adding rows."""
         return not all(link.enforced for link in self.path)
 
+    @property
+    def can_gain_referrers(self) -> bool:
+        """Whether a blocking reference is only declared, so that locking these rows does not keep out new referrers."""
+        return not all(reference.link.enforced or reference.is_hold for reference in self.references)
+
     def parent_key_protections(self) -> Iterator[tuple[Protection, TableLink]]:
         """Yield the holds on a parent's key as holds on the link's own columns, which outlive the parent row."""
         for owner in self.owners:
@@ -464,14 +469,20 @@ class Graph:
 
     @cached_property
     def rechecked_nodes(self) -> list[Node]:
-        """The nodes that can gain a protected row despite a batch's locks, and their parents.
+        """The nodes that can gain a protected row despite a batch's locks, their parents, and any that gain referrers.
 
         Every other row was locked before its holds were tested, and a foreign key makes new rows wait for the batch.
         """
-        if not (self.is_postgres and any(node.can_gain_rows for node in self.locked_nodes)):
+        if not self.is_postgres:
             return []
+        has_late_rows = any(node.can_gain_rows for node in self.locked_nodes)
         nodes = dict.fromkeys([*self.affected_nodes, *(cleared for node in self.nodes for cleared in node.set_null)])
-        return [node for node in nodes if any(near.can_gain_rows for near in (node, *node.children, *node.set_null))]
+        return [
+            node
+            for node in nodes
+            if node.can_gain_referrers
+            or (has_late_rows and any(near.can_gain_rows for near in (node, *node.children, *node.set_null)))
+        ]
 
     @cached_property
     def late_nodes(self) -> list[Node]:
@@ -553,6 +564,7 @@ class Graph:
             terms.append(_KEEPS_CHILDREN)
         if self.has_own_child_tenants:
             terms.append(OWN_TENANTS)
+        terms += sorted(term for term, is_enforced in self._reference_terms.items() if not is_enforced)
         return "; ".join(terms)
 
     def can_continue_sweep(self, subject: str) -> bool:
@@ -563,7 +575,17 @@ class Graph:
         discovered_holds = {term for term in subject.partition(OMITS)[0].split("; ") if term.startswith(REFLECTED)}
         if self.has_own_child_tenants and OWN_TENANTS not in discovered_holds:
             return False
-        return self.policy.may_do(subject) and discovered_holds <= {*self._hold_terms, _KEEPS_CHILDREN, OWN_TENANTS}
+        known_terms = {*self._hold_terms, *self._reference_terms, _KEEPS_CHILDREN, OWN_TENANTS}
+        return self.policy.may_do(subject) and discovered_holds <= known_terms
+
+    @cached_property
+    def _reference_terms(self) -> dict[str, bool]:
+        """A description of each blocking reference, and whether even a worker without its declaration obeys it."""
+        links = (reference.link for node in self.nodes for reference in node.references)
+        return {
+            f"{REFLECTED}{last_name(link.table)}({','.join(link.columns)})->{last_name(link.parent)}": link.enforced
+            for link in links
+        }
 
     @cached_property
     def _hold_terms(self) -> set[str]:

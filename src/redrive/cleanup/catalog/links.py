@@ -73,14 +73,14 @@ def _child_link(
     to_parent = [fk for fk in outgoing if catalog.overlap(fk.to, parent)]
 
     def is_enforced(fk: ForeignKey) -> bool:
-        return table in catalog.parts(fk.table) and parent in catalog.parts(fk.to)
+        return fk.enforced and table in catalog.parts(fk.table) and parent in catalog.parts(fk.to)
 
     for fk in to_parent:
         if set(columns) == set(fk.columns):
-            enforced = is_enforced(fk)
-            return TableLink(
-                table, fk.columns, parent, fk.referred, child.where, enforced, has_partial_key=not enforced
-            )
+            link = TableLink(table, fk.columns, parent, fk.referred, child.where, is_enforced(fk))
+            if not fk.enforced:
+                _check_polymorphic(catalog, link)
+            return replace(link, has_partial_key=fk.enforced and not link.enforced)
 
     link = TableLink(table, columns, parent, key, child.where, enforced=False)
     if len(columns) != len(key):
@@ -95,7 +95,7 @@ def _child_link(
     for fk in to_parent:
         if set(link.pairs) <= fk.pairs:  # a NULL in any of its other columns disables the foreign key
             enforced = is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.not_null_columns(table)}
-            return replace(link, enforced=enforced, has_partial_key=not enforced)
+            return replace(link, enforced=enforced, has_partial_key=fk.enforced and not enforced)
 
     # A child may also get the parent's key through a foreign key to one of its siblings.
     sibling_columns = {
@@ -160,7 +160,8 @@ def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[
         candidates = {TableLink(table, key.columns, key.to, key.referred) for key in keys}
         if len(candidates) != 1:
             message = f"tenant.via needs exactly one foreign key on {table}.{column}, but there are {len(candidates)}"
-            raise ConfigError(message, param="tenant", hint="name a foreign-key column, or set tenant = false")
+            hint = f'name a foreign-key column, add "{table}.{column} -> TABLE" to references, or set tenant = false'
+            raise ConfigError(message, param="tenant", hint=hint)
         links.append(candidates.pop())
         table = links[-1].parent
     check_tenant(catalog, table, via.column)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import astuple, dataclass, field, fields, replace
 from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
@@ -27,7 +27,7 @@ from redrive.cleanup.catalog.graph import (
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import POLICY, compose, dialect_of, missing_columns, statement
-from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold, Via, format_terms
+from redrive.cleanup.policies.policy import Child, DeclaredReference, Holds, RetentionPolicy, RowHold, Via, format_terms
 
 _CLASSES: Final[dict[str, type]] = {
     "policy": RetentionPolicy,
@@ -45,6 +45,11 @@ _CLASSES: Final[dict[str, type]] = {
 """The classes in a stored definition, by tag. The tags and the classes' field names are a stored format."""
 _TAGS: Final = {stored_class: tag for tag, stored_class in _CLASSES.items()}
 LinkKind = Literal["owner", "child", "source", "guard"]
+_DECLARED: Final = "declared "
+"""The prefix of the columns of a declared reference, which is stored as a ``child`` link.
+
+Releases up to 0.9.0 find no such columns and take the link for broken, so they refuse to delete the referred rows.
+"""
 
 
 class HoldLink(NamedTuple):
@@ -98,7 +103,10 @@ class PolicyRecord:
     """
 
     policy: RetentionPolicy
-    """A disabled policy with the options that determine legal holds."""
+    """A disabled policy with the options that determine legal holds.
+
+    Its ``references`` are those that lead to its children and its tenant, which its archives need to be erased.
+    """
     nodes: Sequence[Node] = ()
     """The tables that it deletes from, with their direct and inherited holds."""
     tables: Mapping[str, str] = field(default_factory=dict)
@@ -113,6 +121,8 @@ class PolicyRecord:
     is_stale: bool = False
     """Whether the stored row must be written again, because its tables were renamed, dropped or restored."""
     hold_timezones: HoldTimezones = field(default_factory=dict)
+    references: Sequence[DeclaredReference] = ()
+    """The references that the policy has ever declared, with qualified tables. They apply until it is forgotten."""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -136,13 +146,26 @@ class PolicyRecord:
 
     def dumps(self) -> str:
         """Return the stored definition."""
-        definition = {"policy": self.policy, "nodes": self.nodes, "tables": list(self.tables.items())}
-        definition |= {"current_names": list(self.current_names.items()), "hold_links": self.hold_links}
+        # Earlier releases ignore unknown keys here, but cannot read a class with an unknown field.
+        policy = replace(self.policy, timezone=None, references=())
+        links = [*(self.hold_links or ()), *map(_reference_link, self.references)] or self.hold_links
+        definition = {"policy": policy, "nodes": self.nodes, "tables": list(self.tables.items())}
+        definition |= {"current_names": list(self.current_names.items()), "hold_links": links}
         if self.policy.timezone or self.hold_timezones:
-            # Earlier releases ignore unknown keys here, but cannot read a class with an unknown field.
-            definition |= {"policy": replace(self.policy, timezone=None), "timezone": self.policy.timezone}
-            definition |= {"hold_timezones": list(self.hold_timezones.items())}
+            definition |= {"timezone": self.policy.timezone, "hold_timezones": list(self.hold_timezones.items())}
+        if self.policy.references:
+            definition["path_references"] = list(map(astuple, self.policy.references))
         return json.dumps(definition, default=_encode)
+
+
+def _reference_link(reference: DeclaredReference) -> HoldLink:
+    columns = tuple(_DECLARED + name for name in reference.columns)
+    return HoldLink("child", reference.table, columns, reference.to, reference.referred)
+
+
+def _linked_reference(link: HoldLink) -> DeclaredReference | None:
+    columns = tuple(name.removeprefix(_DECLARED) for name in link.columns)
+    return None if columns == link.columns else DeclaredReference(link.table, columns, link.parent, link.referred)
 
 
 def split_hold_terms(terms: str) -> tuple[str, str]:
@@ -204,14 +227,20 @@ def read_records(db: Connection, *, all_installations: bool = False) -> list[Pol
     for row in db.exec_driver_sql(query, execution_options={"no_parameters": True}) if tables else ():
         definition = json.loads(row.definition, object_hook=_decode)
         policy, names = replace(definition["policy"], timezone=definition.get("timezone")), dict(definition["tables"])
+        path_references = (DeclaredReference(*map(_frozen, entry)) for entry in definition.get("path_references", ()))
+        policy = replace(policy, references=tuple(path_references))
         stored_names = dict(definition.get("current_names", names))
         tracked_names = zip(names, row.current_names or (), strict=True)
         current_names = stored_names | {name: current for name, current in tracked_names if current != ""}
         links = definition.get("hold_links")
         links = links and [HoldLink(*map(_frozen, link)) for link in links]
+        references = list(filter(None, map(_linked_reference, links or ())))
+        links = links and [link for link in links if _linked_reference(link) is None]
         is_stale = not row.is_original or current_names != stored_names
         zones = {holds: tuple(declared) for holds, declared in definition.get("hold_timezones", ())}
-        records.append(PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale, zones))
+        records.append(
+            PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale, zones, references)
+        )
     return sorted(records, key=lambda record: record.key)
 
 

@@ -1,11 +1,12 @@
-"""The catalog of a swept database: tables, indexes, partitions and foreign keys."""
+"""The catalog of a swept database: tables, indexes, partitions, foreign keys and declared references."""
 
 from __future__ import annotations
 
 import json
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
@@ -13,6 +14,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
+from sqlalchemy.dialects.postgresql import CITEXT
 from sqlalchemy.types import NullType, TypeEngine
 
 from redrive._compat import lazy_names
@@ -21,6 +23,7 @@ from redrive.cleanup.catalog.server_zones import read_server_zones, resolve_zone
 from redrive.cleanup.database.columns import (
     TEXT,
     Types,
+    are_comparable,
     expression,
     quote_table,
     read_column_types,
@@ -29,7 +32,8 @@ from redrive.cleanup.database.columns import (
 )
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.database.zones import Zones
-from redrive.cleanup.policies.policy import last_name
+from redrive.cleanup.policies.policy import DeclaredReference, RetentionPolicy, last_name
+from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
 
 _SMALL_TABLE_PAGES: Final = 10
@@ -56,6 +60,8 @@ class ForeignKey:
     """The ON DELETE action, such as ``CASCADE``."""
     deferred: bool = False
     """Whether the key is checked at commit."""
+    enforced: bool = True
+    """False for a declared reference, which the database neither checks nor locks."""
 
     @property
     def pairs(self) -> set[tuple[str, str]]:
@@ -66,8 +72,11 @@ class ForeignKey:
 class SchemaCatalog:
     """Cached reflection over one connection. Methods accept any spelling of a table name that the database accepts."""
 
-    def __init__(self, db: Connection) -> None:
+    def __init__(self, db: Connection, forget: Collection[str] = ()) -> None:
+        """Prepare to read a schema, without the references that were recorded for the policies in ``forget``."""
         self.db = db
+        self._forget = forget
+        self._configured_references: dict[DeclaredReference, None] = {}
         self.is_postgres = db.dialect.name == "postgresql"
         self.types: dict[str, Types] = {}
         """The column types of every table reflected so far."""
@@ -283,7 +292,70 @@ class SchemaCatalog:
         indexes = groupby(rows, key=lambda row: (row[0], row[1]))
         return primary_index + [(tuple(row[2] or "" for row in group), bool(unique)) for (_, unique), group in indexes]
 
-    # Foreign keys
+    # Foreign keys, including declared references
+
+    def declare(self, policy: RetentionPolicy) -> None:
+        """Add the references of a policy and its peers to those of the installed policies, if they fit the schema."""
+        references = dict.fromkeys(reference for source in (policy, *policy.peers) for reference in source.references)
+        if references.keys() - self._configured_references.keys():
+            self._configured_references |= references
+            vars(self).pop("_foreign_keys", None)
+
+    def check_references(self, policy: RetentionPolicy) -> None:
+        """Raise :class:`ConfigError` for an invalid reference of any policy of the database, since all obey it."""
+        for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
+            for reference in source.references:
+                try:
+                    self._resolve(reference)
+                except ConfigError as exc:
+                    message = f'in the references of policy {source.name}, "{reference}" is invalid: {exc.message}'
+                    hint = exc.hint or "correct the name, or remove the entry if its table was dropped"
+                    raise ConfigError(message, param="references", hint=hint) from None
+
+    def declared_keys(self, references: Iterable[DeclaredReference]) -> Iterator[ForeignKey]:
+        """Yield the references that fit the schema, except those that have a foreign key, whose action applies."""
+        for reference in references:
+            with suppress(ConfigError):  # check_references reports it
+                key = self._resolve(reference)
+                constraints = (other for other in self._constraints if (other.table, other.to) == (key.table, key.to))
+                if all(self._normalised(other).pairs != key.pairs for other in constraints):
+                    yield key
+
+    def _resolve(self, reference: DeclaredReference) -> ForeignKey:
+        """Return a reference as a key. Raises :class:`ConfigError` if it could not be a foreign key."""
+        to, referred = reference.to, reference.referred
+        prefix, _, last_part = to.rpartition(".")
+        if not referred and prefix and ("." in prefix or self.has_table(prefix)):
+            to, referred = prefix, (last_part,)
+        for table, columns in ((reference.table, reference.columns), (to, referred)):
+            if not self.has_table(table):
+                raise ConfigError(f"there is no table {table}")
+            if missing := [name for name in columns if name not in self.columns(table)]:
+                hint = f"available columns: {', '.join(self.columns(table))}"
+                raise ConfigError(f"{table} has no column {missing[0]}", hint=hint)
+        table, to = self.canonical_name(reference.table), self.canonical_name(to)
+        referred = referred or self.primary_key(to)
+        if len(referred) != len(reference.columns):
+            message = f"cannot tell which columns of {to} it refers to"
+            raise ConfigError(message, hint=f"list as many columns on each side, as in {to}(COLUMN, ...)")
+        key = ForeignKey(table, reference.columns, to, referred, "NO ACTION", enforced=False)
+        for column, target in sorted(key.pairs):
+            types = self.columns(table)[column], self.columns(to)[target]
+            if not self._can_join(*types):
+                message = f"{table}.{column} is {types[0]}, which cannot be compared with {to}.{target}, {types[1]}"
+                raise ConfigError(message, hint="name the column that it refers to, or give both columns the same type")
+        if referred != self.primary_key(to) and not self.is_unique(to, referred):
+            hint = f"refer to the primary key, or create a unique index on {to} ({', '.join(referred)})"
+            raise ConfigError(f"{to}.{', '.join(referred)} is not unique", hint=hint)
+        return key
+
+    def _can_join(self, left: TypeEngine[Any], right: TypeEngine[Any]) -> bool:
+        if self.is_postgres:
+            return are_comparable(left, right) and isinstance(left, CITEXT) == isinstance(right, CITEXT)
+        # SQLite's other type names say little about the stored values.
+        return are_comparable(left, right) or not all(
+            isinstance(kind, sa.String | sa.Integer) for kind in (left, right)
+        )
 
     def to(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that refer to a table or to one of its partitions."""
@@ -306,6 +378,17 @@ class SchemaCatalog:
 
     @cached_property
     def _foreign_keys(self) -> list[ForeignKey]:
+        records = (record for record in self.stored_records if record.policy.name not in self._forget)
+        references = [*self._configured_references, *(entry for record in records for entry in record.references)]
+        declared = (
+            replace(key, to=part)  # like PostgreSQL, repeat a key for each partition that it refers to
+            for key in self.declared_keys(references)
+            for part in (self.parts(key.to) if self.is_partitioned(key.to) else [key.to])
+        )
+        return [*self._constraints, *dict.fromkeys(declared)]
+
+    @cached_property
+    def _constraints(self) -> list[ForeignKey]:
         keys = []
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):

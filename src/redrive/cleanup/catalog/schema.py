@@ -40,6 +40,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
     cascades = read_cascades(db)
     catalog = SchemaCatalog(db)
+    catalog.check_references(policy)
     return with_archived_references(catalog, replace(build_graph(catalog, policy), cascades=cascades))
 
 
@@ -124,6 +125,7 @@ def applicable_holds(
 class _Builder:
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         check_resolved_tables(catalog, policy)
+        catalog.declare(policy)
         validation.check_action(catalog, policy)
         validation.check_expiry(catalog, policy.table, policy)
         self._catalog = catalog
@@ -228,12 +230,19 @@ class _Builder:
             for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
             node.incoming = self._incoming_links(node)
-        else:  # an ON UPDATE action would pass a new value on to the referring rows
-            written_columns = {*dict(self._policy.anonymise), self._policy.soft_delete}
-            for key in self._catalog.to(table):
-                if written_columns.intersection(key.referred):
-                    self._add_altered(node, TableLink(key.table, key.columns, node.table, key.referred))
+        else:
+            self._add_keys_to_written_columns(node)
         return node
+
+    def _add_keys_to_written_columns(self, node: Node) -> None:
+        """Add the keys that refer to a column which the policy overwrites."""
+        written_columns = {*dict(self._policy.anonymise), self._policy.soft_delete}
+        for key in self._catalog.to(node.table):
+            if written_columns.intersection(key.referred):
+                if key.enforced:  # an ON UPDATE action would pass the new value on to the referring rows
+                    self._add_altered(node, _incoming_link(node, key))
+                else:  # the database would not reject the update
+                    node.references.append(Reference(_incoming_link(node, key)))
 
     def _deletes_unexpired(self, table: str) -> bool:
         """Return whether the policy lists ``table`` in ``delete_unexpired``."""
@@ -277,7 +286,7 @@ class _Builder:
     def _incoming_links(self, node: Node) -> list[TableLink]:
         """Return the foreign keys to ``node``'s table, except those of its hold tables, and its declared children."""
         links = [
-            TableLink(key.table, key.columns, node.table, key.referred)
+            _incoming_link(node, key)
             for key in self._incoming_keys(node)
             if not any(self._is_hold_key(protection, key) for protection in node.protections)
         ]
@@ -307,7 +316,7 @@ class _Builder:
         """Add an incoming foreign key to ``node`` as a column reset, a cascade or a blocking reference."""
         catalog = self._catalog
         catalog.columns(key.table)
-        link = TableLink(key.table, key.columns, node.table, key.referred)
+        link = _incoming_link(node, key)
         followed_links = [
             child.path[-1]
             for child in (*node.children, *node.set_null)
@@ -324,7 +333,8 @@ class _Builder:
             self._add_altered(node, link)
         elif cascades and not followed_links and key.to == node.table and not self._cannot_descend(node, key.table):
             node.children.append(self._build_node(key.table, (*node.path, link), None))
-        elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
+        elif cascades or self._policy.function is None or not key.enforced:
+            # A function may remove the referring rows itself, provided that the database stops it if it does not.
             is_hold = any(self._is_hold_key(protection, key) for protection in node.protections)
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
@@ -497,6 +507,10 @@ class _Builder:
     def _tenant_of(self, node: Node) -> TenantPath | None:
         """Return the path from a node's rows to the batch's tenant."""
         return self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
+
+
+def _incoming_link(node: Node, key: ForeignKey) -> TableLink:
+    return TableLink(key.table, key.columns, node.table, key.referred, enforced=key.enforced)
 
 
 def default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -16,6 +17,7 @@ from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node, Reference
 from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.periods import describe_invalid_periods, find_invalid_periods
+from redrive.cleanup.catalog.recorded_references import unrecorded_references, withdrawn_references
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.row_security import check_row_security
 from redrive.cleanup.checks import privileges, replication
@@ -94,6 +96,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     _check_visibility(db, privileges.inspection_privileges(policy))
     rows = Rows.reflect(db, policy)
     catalog = SchemaCatalog(db)
+    catalog.declare(policy)
     _refuse_blob_keys(db, rows)
     yield from _key_problems(catalog, rows.graph)
     yield from _reference_notes(catalog, rows.graph)
@@ -109,6 +112,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
             f"an edit or a migration could end these unrecorded holds unnoticed: {'; '.join(links)}",
             RECORD_LINKS_HINT,
         )
+    yield from _recorded_reference_problems(catalog, policy)
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
@@ -145,6 +149,17 @@ def run_if_permitted(
         reason = str(exc.orig).partition("\n")[0]
         problems.append((False, f"some related tables were not checked: {reason}", "run the check as their owner"))
     return problems
+
+
+def _recorded_reference_problems(catalog: SchemaCatalog, policy: RetentionPolicy) -> Iterator[Problem]:
+    """Report the differences between the declared references and the recorded ones."""
+    if references := unrecorded_references(catalog, policy):
+        yield False, f"these references are not recorded yet: {'; '.join(map(str, references))}", RECORD_LINKS_HINT
+    for name, reference in withdrawn_references(catalog, (policy, *policy.peers)):
+        message = f'"{reference}" still applies, because policy {name} declared it'
+        hint = f"to end it, also for archived rows, run: redrive sweep install --forget {shlex.quote(name)}"
+        # A policy that this application does not define may belong to another one.
+        yield (False, message, hint) if name == policy.name else note(message, hint)
 
 
 def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
@@ -247,7 +262,8 @@ def _unblock_hint(catalog: SchemaCatalog, reference: Reference) -> str | None:
     """Suggest a schema or policy change that lets a sweep delete rows that another table still refers to."""
     link = reference.link
     if reference.is_hold:
-        return "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
+        remedy = "use ON DELETE SET NULL" if link.enforced else "remove it from references"
+        return f"{remedy}, so that a released hold no longer keeps its row"
     column = json.dumps(link.columns if link.columns[1:] else link.columns[0])
     child = f'table = "{link.table}", column = {column}'
     is_shared_key = (link.table, link.columns) == (link.parent, link.referred)

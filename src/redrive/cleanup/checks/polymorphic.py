@@ -85,7 +85,7 @@ def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeCo
 
 def _unconstrained_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
     """Return the columns that have no foreign key, and that are not named after ``parent`` as ``note_id`` is."""
-    constrained = {name for key in catalog.of(table) for name in key.columns}
+    constrained = {name for key in catalog.of(table) if key.enforced for name in key.columns}
     parent_stem = singular_stem(split_name(parent)[1])
     stems = {name: singular_stem(re.sub(_ID_SUFFIX, "", to_snake_case(name))) for name in catalog.columns(table)}
     return [

@@ -80,6 +80,7 @@ class LiveLinks:
     """The links of the live schema, with the holds and children that ``policy`` and its peers declare."""
 
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
+        catalog.declare(policy)
         self._catalog = catalog
         self._policy = policy
         self._policies = [policy, *(resolve_peer(catalog, policy, peer) for peer in policy.peers)]

@@ -23,6 +23,7 @@ from redrive.cleanup.catalog.policy_records import (
     upgrade_records_table,
     write_record,
 )
+from redrive.cleanup.catalog.recorded_references import with_references
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph
 from redrive.cleanup.catalog.table_resolution import record_of
@@ -81,7 +82,7 @@ def refuse_lost_links(policy: str, lost: Mapping[HoldLink, str]) -> None:
         "declare them for the current tables and columns in one of this application's policies, which may have"
         " enabled = false"
         if link.holds
-        else "restore the foreign key or declare the reference in the children of its parent's policy"
+        else "restore the foreign key, or declare it in references or in the children of its parent's policy"
         for link in lost
     }
     if any(link.kind == "guard" for link in lost):
@@ -126,7 +127,8 @@ def record_new_links(catalog: SchemaCatalog, ddl: Ddl, graph: Graph) -> list[str
     """Return the statements that record a policy which has passed its check, and keep all its recorded links."""
     live, stored = LiveLinks(catalog, graph.policy), record_of(catalog, graph.policy)
     links = live.of_graph(graph).union(live.of_record(stored).values() if stored else ())
-    return write_record(ddl, replace(build_record(graph), hold_links=sorted(links)), stored)
+    record = with_references(catalog, graph, replace(build_record(graph), hold_links=sorted(links)), stored)
+    return write_record(ddl, record, stored)
 
 
 def record_policies(
@@ -147,7 +149,8 @@ def record_policies(
     for graph in graphs:
         name = graph.policy.name
         key = name, graph.policy.table
-        records[key] = _updated_record(catalog, graph, records.get(key), records.pop((name, ""), None))
+        record = _updated_record(catalog, graph, records.get(key), records.pop((name, ""), None))
+        records[key] = with_references(catalog, graph, record, records.get(key))
 
     stored = {record.key: record for record in catalog.stored_records}
     statements = upgrade_records_table(catalog.db, ddl)
@@ -194,7 +197,8 @@ def _retire(
         links = broken if is_unused else record.hold_links or ()
         links = [link for link in links if link not in broken or broken[link].identity not in ended]
         if links or record.policy.table:
-            remaining[record.key] = replace(record, hold_links=sorted(links))
+            references = () if name in forget else record.references
+            remaining[record.key] = replace(record, hold_links=sorted(links), references=references)
     return remaining, retired
 
 

@@ -16,7 +16,13 @@ from redrive.cleanup.catalog.graph import TableLink, TenantPath
 from redrive.cleanup.database.archive_values import Row
 from redrive.cleanup.policies.scope import ALL_ROWS
 from redrive.cleanup.restores.restore_comparison import RowComparison
-from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind, RowsRejected, not_valid_cause
+from redrive.cleanup.restores.restore_conflicts import (
+    ORPHAN_HINT,
+    ConflictCause,
+    ConflictKind,
+    RowsRejected,
+    not_valid_cause,
+)
 from redrive.cleanup.restores.restore_diagnosis import RejectionDiagnosis
 from redrive.cleanup.restores.restore_options import rename_layout
 from redrive.cleanup.restores.restore_schema import LiveSchema, reference_key
@@ -269,6 +275,10 @@ class BatchRestore:
                     conflict = ConflictCause(part.layout.table, ConflictKind.PARENT_MISSING, detail)
                     if batch is None and (constraint := self._schema.not_valid_key(conflict.table, key.columns)):
                         conflict = not_valid_cause(conflict.table, conflict.kind, constraint)
+                    elif batch is None and not key.enforced:  # the parent may have been missing before the sweep
+                        if self._schema.options.allow_incomplete:
+                            continue
+                        conflict = conflict._replace(specific_hint=ORPHAN_HINT)
                     yield part.records[index], reference_key(key.to, key.referred, values[index]), conflict
 
     # Writing

@@ -18,7 +18,7 @@ from redrive.cleanup.archive_storage.archive_format import (
 )
 from redrive.cleanup.catalog.graph import TenantPath
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
-from redrive.cleanup.checks.privileges import RequiredPrivilege
+from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restores.restore_options import RestoreOptions
@@ -33,6 +33,7 @@ class LiveSchema:
         self, catalog: SchemaCatalog, policy: RetentionPolicy, layouts: Sequence[Layout], options: RestoreOptions
     ) -> None:
         """Read the current columns, constraints and tenant paths of the archived tables."""
+        catalog.declare(policy)
         self.options, self.layouts = options, layouts
         self.columns: dict[str, dict[str, LiveColumn]] = {}
         self.unique_keys: dict[str, list[tuple[str, ...]]] = {}
@@ -52,6 +53,12 @@ class LiveSchema:
             for table in self.foreign_keys:
                 if catalog.overlap(table, key.to):
                     self._referred[table].add((key.to, key.referred))
+        self.locked_parents = {
+            table
+            for table in {key.to for layout in layouts for key in self.other_parents(layout) if not key.enforced}
+            if catalog.is_postgres and not find_missing_privileges(catalog.db, [RequiredPrivilege(table, "UPDATE", "")])
+        }
+        """The targets of declared references in which the role can lock rows, as a foreign key would."""
         self.referrers = {key.table for table in self.foreign_keys for key in catalog.to(table)}
         """The tables with a foreign key to an archived table."""
         self.tenant_paths: dict[str, TenantPath | None] = {}

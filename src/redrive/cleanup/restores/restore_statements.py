@@ -53,7 +53,8 @@ class RestoreStatements:
     def orphan_indexes(self, part: Part, key: ForeignKey) -> list[int]:
         """Return the indexes of the rows that refer to a row which does not exist."""
         is_set = " AND ".join(f"archived.{quote_identifier(name)} IS NOT NULL" for name in key.columns)
-        has_parent = _exists_sql(key.to, _equal_sql(key.referred, key.columns))
+        lock = " FOR KEY SHARE" if key.to in self._schema.locked_parents else ""
+        has_parent = _exists_sql(key.to, _equal_sql(key.referred, key.columns) + lock)
         return self._select_indexes(part, key.columns, f"{is_set} AND NOT {has_parent}")
 
     def live_tenants(self, part: Part, path: TenantPath) -> dict[int, Any]:

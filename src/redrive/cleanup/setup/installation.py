@@ -14,6 +14,7 @@ from sqlalchemy import Connection, Table
 
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy, write_record
+from redrive.cleanup.catalog.recorded_references import unrecorded_references, withdrawn_references
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, guarded_tables
 from redrive.cleanup.catalog.table_resolution import record_of
@@ -69,6 +70,8 @@ class SchemaChange:
     """The policies to forget that had a retired hold source or a guard."""
     dump_warning: str | None = None
     """The form of ``pg_dump`` that stops working, if the change adds the first guard."""
+    ended_references: Sequence[str] = ()
+    """The references that the policies to forget no longer declare."""
 
     def apply(self, db: Connection, *, allow_published: bool = False) -> None:
         """Execute the statements. Raises :class:`ConfigError` if that could stop logical replication."""
@@ -105,13 +108,13 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
 def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
     """Plan the tables and legal hold triggers (guards) that ``policies`` need, and the removal of unused ones.
 
-    ``forget`` names deleted or edited policies, whose former hold sources are retired. Any other policy that is not in
-    ``policies`` keeps its guards, because it may belong to another application. No guard is removed while a policy
-    does not fit the schema.
+    ``forget`` names deleted or edited policies, whose former hold sources and references are retired. Any other policy
+    that is not in ``policies`` keeps its guards, because it may belong to another application. No guard is removed
+    while a policy does not fit the schema.
     """
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
-    catalog = SchemaCatalog(db)
+    catalog = SchemaCatalog(db, forget)
     guards, graphs, unresolved = {}, [], set()
     for policy in policies:
         try:
@@ -146,6 +149,8 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     statements += [*record_statements, *(sql for record in adopted for sql in write_record(ddl, record, None))]
     forgotten = triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted} | set(retired_links)
+    ended_references = [entry for entry in withdrawn_references(catalog, policies) if entry[0] in forget]
+    forgotten |= {name for name, _ in ended_references}
     is_first_guard = bool(required_triggers) and not triggers.installed
     return SchemaChange(
         statements=statements,
@@ -154,6 +159,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         kept=kept_guards,
         retired=describe_links(link for links in retired_links.values() for link in links),
         forgotten=forgotten,
+        ended_references=sorted({str(reference) for _, reference in ended_references}),
         dump_warning=describe_guard_schema(ddl.schema) if is_first_guard and ddl.is_separate else None,
     )
 
@@ -169,7 +175,7 @@ def extend_record(db: Connection, policy: RetentionPolicy) -> bool:
     if find_missing_privileges(
         db, [RequiredPrivilege(POLICY.name, "UPDATE" if record_of(catalog, policy) else "INSERT", "")]
     ):
-        return not depends_on_unrecorded_links(catalog, graph)
+        return not (depends_on_unrecorded_links(catalog, graph) or unrecorded_references(catalog, policy))
     SchemaChange(record_new_links(catalog, Ddl(db), graph)).apply(db)
     return True
 

@@ -165,6 +165,8 @@ def _log_effects(change: SchemaChange, messages: Iterable[str]) -> None:
         _log.warning("%s", message)
     for source in change.retired:
         _log.warning("ended a legal hold source: %s", source)
+    for reference in change.ended_references:
+        _log.warning("ended a declared reference: %s", reference)
     for table in change.unguarded:
         _log.warning("removed a guard that no policy needs from %s", table)
     for policy, tables in change.kept.items():
@@ -179,7 +181,8 @@ def _warn_if_unmatched(forget: Collection[str], changes: Iterable[SchemaChange])
     """Warn about each policy to forget that left nothing in any database. Repeating the command is not an error."""
     for name in sorted(set(forget).difference(*(change.forgotten for change in changes))):
         _log.warning(
-            "--forget %s matches no undeclared hold source or guard; for the names to use, run: redrive sweep check",
+            "--forget %s matches no undeclared hold source, reference or guard;"
+            " for the names to use, run: redrive sweep check",
             name,
         )
 
