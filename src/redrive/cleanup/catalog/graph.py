@@ -7,6 +7,7 @@ Each node also lists its owners: the tables above it, inside or outside the tree
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -17,6 +18,7 @@ from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
+from redrive.cleanup.database.guard import PeriodGuard
 from redrive.cleanup.database.times import is_before
 from redrive.cleanup.database.zones import (
     UTC_ONLY,
@@ -436,8 +438,25 @@ class Graph:
                     )
             for rule in node.retentions if node.path else [Retention(self.policy, None)]:
                 if periods := rule.policy.periods:
-                    guards.append(self._guard_for(periods.table, None if rule.tenant else periods.column))
+                    guard = self._guard_for(periods.table, None if rule.tenant else periods.column)
+                    guards.append(
+                        PeriodGuard(
+                            guard.table,
+                            tenant=guard.tenant,
+                            columns=(periods.column, *as_tuple(periods.keep)),
+                            condition_columns=self._condition_columns(guard.table),
+                        )
+                    )
         return list(dict.fromkeys(guards))
+
+    def _condition_columns(self, table: str) -> tuple[str, ...]:
+        """Return the columns of ``table`` that are named in the conditions which are on that table or name it."""
+        name, words = last_name(table).lower(), set[str]()
+        for own_table, sql, _ in self.user_sql():
+            sql_words = set(re.findall(r"\w+", sql.lower()))
+            if name in sql_words or name == last_name(own_table).lower():
+                words |= sql_words
+        return tuple(column for column in self.types[table] if column.lower() in words)
 
     def _guard_for(self, table: str, tenant: str | None) -> Holds:
         """Describe a table whose writes must wait for running batches, per tenant if its tenant column allows."""

@@ -36,6 +36,7 @@ from redrive.cleanup.database.columns import (
     split_name,
     table_clause,
 )
+from redrive.cleanup.database.guard import PeriodGuard, delays_every_update
 from redrive.cleanup.database.tables import check_installed, hold_version, statement
 from redrive.cleanup.legal_holds.hold_sources import (
     RECORD_LINKS_HINT,
@@ -115,9 +116,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     yield from _recorded_reference_problems(catalog, policy)
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
-    for guard in rows.graph.guards:
-        if hold_version(db, guard, "") is None:  # SQLite drops a table's triggers when a migration rebuilds it
-            yield False, f"{guard.table} has no guard, so receipts lack its hold version", "run: redrive sweep install"
+    yield from _guard_problems(db, rows.graph)
     yield from zone_problems(rows.graph)
     for check in (
         _longer_period_problems,
@@ -160,6 +159,19 @@ def _recorded_reference_problems(catalog: SchemaCatalog, policy: RetentionPolicy
         hint = f"to end it, also for archived rows, run: redrive sweep install --forget {shlex.quote(name)}"
         # A policy that this application does not define may belong to another one.
         yield (False, message, hint) if name == policy.name else note(message, hint)
+
+
+def _guard_problems(db: Connection, graph: Graph) -> Iterator[Problem]:
+    """Report the triggers that are missing, or that delay more updates than a sweep needs."""
+    for guard in graph.guards:
+        if hold_version(db, guard, "") is None:  # SQLite drops a table's triggers when a migration rebuilds it
+            yield False, f"{guard.table} has no guard, so receipts lack its hold version", "run: redrive sweep install"
+        elif isinstance(guard, PeriodGuard) and delays_every_update(db, guard):
+            yield consequence(
+                f"an update of {guard.table} waits for running batches even if it changes no period",
+                "as the table's owner, run: redrive sweep install, with --forget for each removed or renamed policy; "
+                "the wait remains if the table also stores holds, or another application's periods",
+            )
 
 
 def _bypassed_policies(graph: Graph) -> Iterator[Problem]:

@@ -16,12 +16,17 @@ The trigger function of earlier releases, ``redrive_guard_tenants``, holds the b
 so it also excludes current batches. Batches of earlier releases ignore the writers lock. They refuse to run without
 that function's triggers, which is why the current function has another name.
 
+On a table of retention periods, the update trigger ignores rows whose watched columns keep their values. Those columns
+are listed in the trigger's comment. A ``WHEN`` clause or column list would block migrations of the columns, and workers
+of 0.9.0 would not recognise a trigger with other arguments. Without the comment, every update waits.
+
 SQLite has a single writer and needs no locks.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from dataclasses import dataclass
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -34,6 +39,16 @@ from redrive.errors import ConfigError
 
 EVERY_TENANT: Final = ""
 """The guard's tenant name for holds that apply to all tenants."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeriodGuard(Holds):
+    """The guard of a table of retention periods, for which only changes to some columns need to wait."""
+
+    columns: tuple[str, ...]
+    """The columns of the tenant and its period. A batch requires a trigger that watches them."""
+    condition_columns: tuple[str, ...] = ()
+    """The table's columns that the policy's conditions may read, which an installation watches too."""
 
 
 def share_guard(db: Connection, sweep: str, tenant: str) -> None:
@@ -98,6 +113,13 @@ def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None
     return int(version)
 
 
+def delays_every_update(db: Connection, guard: PeriodGuard) -> bool:
+    """Return whether the installed trigger makes an update wait even if it changes no period."""
+    return dialect_of(db) == "postgres" and bool(
+        db.scalar(statement("guards_every_update"), trigger_parameters(db, guard))
+    )
+
+
 def check_holds(db: Connection, holds: Holds) -> None:
     """Raise :class:`ConfigError` if the legal hold table is a view, since base table writes would bypass triggers."""
     schema, table = split_name(holds.table)
@@ -105,7 +127,8 @@ def check_holds(db: Connection, holds: Holds) -> None:
         raise ConfigError(f"{holds.table} is a view", param="holds", hint="name the table that holds are written to")
 
 
-def trigger_parameters(db: Connection, holds: Holds) -> dict[str, str | None]:
-    """Return the parameters of the trigger statements: the hold table and its tenant column."""
+def trigger_parameters(db: Connection, holds: Holds) -> dict[str, Any]:
+    """Return the parameters of the trigger statements: the table, its tenant column and the columns to watch."""
     table = quote_table(holds.table) if dialect_of(db) == "postgres" else split_name(holds.table)[1]
-    return {"holds": table, "column": holds.tenant}
+    columns = list(holds.columns) if isinstance(holds, PeriodGuard) else None
+    return {"holds": table, "column": holds.tenant, "columns": columns}

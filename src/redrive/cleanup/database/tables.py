@@ -29,7 +29,7 @@ from redrive.ledger.tx import Dialect
 from redrive.process.shared_objects import create_dicts
 
 _metadata: Final = MetaData()
-_FRAGMENTS: Final = ("required_triggers", "own_schema", "search_path")
+_FRAGMENTS: Final = ("required_triggers", "watched_columns", "own_schema", "search_path")
 _MOVED: Final = {
     "install": "installation",
     **dict.fromkeys(

@@ -100,8 +100,7 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
     lock_installation(db)
     ddl, guards = Ddl(db), list(holds)
     triggers = TriggerChanges(db, ddl)
-    for guard in guards:
-        triggers.require(guard)
+    triggers.require(guards)
     SchemaChange(*_plan_statements(db, ddl, _REQUIRED_TABLES, guards, triggers)).apply(db)
 
 
@@ -126,7 +125,9 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
             guards[policy.name] = guarded_tables(db, policy)
             unresolved.add(policy.name)
     trigger_users = triggers.other_users(known=() if unresolved else [*guards, *forget])
-    required_triggers = {holds: triggers.require(holds) for policy_guards in guards.values() for holds in policy_guards}
+    required_triggers = triggers.require(
+        (holds for policy_guards in guards.values() for holds in policy_guards), {*guards, *forget} - unresolved
+    )
     for name, policy_guards in guards.items():
         for trigger in (trigger for holds in policy_guards for trigger in required_triggers[holds]):
             trigger_users.setdefault(trigger, set()).add(name)

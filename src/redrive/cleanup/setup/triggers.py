@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.database.ddl import LEGACY_FUNCTION, TRIGGER_FUNCTION, Ddl
-from redrive.cleanup.database.guard import check_holds, trigger_parameters
+from redrive.cleanup.database.guard import PeriodGuard, check_holds, trigger_parameters
 from redrive.cleanup.database.tables import GUARD, SWEEP, compose, dialect_of, statement
 from redrive.cleanup.policies.policy import Holds
 
@@ -55,22 +55,41 @@ class TriggerChanges:
         """Return the policies that are recorded as needing an installed trigger."""
         return {policy for trigger in self._drop_statements for policy in self._recorded_users.get(trigger, ())}
 
-    def require(self, holds: Holds) -> list[Trigger]:
-        """Return the triggers that a hold table needs, and create or replace those that are not up to date."""
+    def require(self, guards: Iterable[Holds], known: Collection[str] = ()) -> dict[Holds, list[Trigger]]:
+        """Return the triggers that each guard needs, and create or replace those that are not up to date.
+
+        ``guards`` must have all the guards of the ``known`` policies. A trigger ignores changes to other columns than
+        those of its period guards, unless a hold table or another policy needs it too.
+        """
+        plans = {guard: self._plan(guard, None) for guard in dict.fromkeys(guards)}
+        shared_triggers = {trigger for trigger, policies in self.other_users(known).items() if policies}
+        for guard, plan in plans.items():
+            neighbours = [other for other in plans if not plans[other].keys().isdisjoint(plan)]
+            periods = [other for other in neighbours if isinstance(other, PeriodGuard)]
+            columns = sorted({name for other in periods for name in (*other.columns, *other.condition_columns)})
+            is_selective = periods == neighbours and shared_triggers.isdisjoint(plan)
+            for trigger, ddl in (self._plan(guard, columns) if is_selective else plan).items():
+                # The guards of a partition and of its parent can disagree. The one that watches every column decides.
+                if not is_selective or trigger not in self._changes:
+                    self._changes[trigger] = ddl
+        self._changes = {trigger: ddl for trigger, ddl in self._changes.items() if ddl}
+        return {guard: list(plan) for guard, plan in plans.items()}
+
+    def _plan(self, holds: Holds, columns: list[str] | None) -> dict[Trigger, list[str]]:
+        """Return a guard's triggers, each with the statements that make it watch ``columns``, or all if None."""
         check_holds(self._db, holds)
-        parameters = {**trigger_parameters(self._db, holds), "function": self._ddl.function_name(TRIGGER_FUNCTION)}
+        parameters = trigger_parameters(self._db, holds)
+        parameters |= {"function": self._ddl.function_name(TRIGGER_FUNCTION), "columns": columns}
         table_by_trigger = (
             {trigger.name: trigger.table for trigger in self._drop_statements} if not self._ddl.schema else {}
         )
-        required = []
+        plan = {}
         for table, name, is_current, *ddl in self._db.execute(
             statement("guard_triggers", dialect_of(self._db)), parameters
         ):
             trigger = Trigger(table_by_trigger.get(name, table), name)  # SQLite ignores the case of table names
-            required.append(trigger)
-            if not is_current:
-                self._changes[trigger] = ddl
-        return required
+            plan[trigger] = [] if is_current else list(filter(None, ddl))
+        return plan
 
     def remove(self, triggers: Iterable[Trigger]) -> None:
         """Drop installed triggers."""

@@ -42,13 +42,31 @@ DECLARE
     writers bigint;
     batches bigint;
     ignored text;
+    watched text[];
 BEGIN
     -- A batch can update released holds through ON DELETE SET NULL. That does not place a hold.
     IF TG_OP = 'UPDATE' AND current_setting('redrive.batch', true) = 'on' THEN
         RETURN NULL;
     END IF;
+    IF TG_OP = 'UPDATE' THEN
+        -- An old snapshot can show a trigger that has been replaced since. Such a trigger has no definition.
+        SELECT {watched_columns} INTO watched FROM pg_trigger
+        WHERE tgrelid = TG_RELID AND tgname = TG_NAME AND tgoldtable = 'previous'
+            AND pg_get_triggerdef(pg_trigger.oid) IS NOT NULL;
+    END IF;
     -- Count the change with a new row. Updating a counter would make writers wait for each other.
-    IF TG_NARGS = 0 THEN
+    IF watched IS NOT NULL THEN
+        -- Select the tenants whose watched values differ. If such a column was renamed, every update counts.
+        names := ARRAY(
+            SELECT DISTINCT lower(coalesce(fields ->> TG_ARGV[0], ''))
+            FROM (
+                SELECT to_jsonb(placed.*), 1 FROM placed UNION ALL SELECT to_jsonb(previous.*), -1 FROM previous
+            ) AS versions (fields, weight)
+            GROUP BY fields ->> TG_ARGV[0], ARRAY(SELECT fields ->> field FROM unnest(watched) AS field)
+            HAVING sum(weight) <> 0 OR NOT bool_and(fields ?& watched)
+            ORDER BY 1);
+        INSERT INTO redrive_hold_change (tenant, changes) SELECT unnest(names), 1;
+    ELSIF TG_NARGS = 0 THEN
         names := ARRAY[''];
         INSERT INTO redrive_hold_change (tenant, changes) SELECT '', 1 FROM placed LIMIT 1;
     ELSE
@@ -124,6 +142,12 @@ BEGIN
     END IF;
 END
 
+-- name: watched_columns (postgres)
+-- A fragment: the only columns whose changes make a row of pg_trigger wait, or NULL if every update does.
+(
+    SELECT string_to_array(substring(description FROM '^Watches only (.+)'), ', ') FROM pg_description
+    WHERE objoid = pg_trigger.oid AND classoid = CAST('pg_trigger' AS regclass) AND objsubid = 0)
+
 -- name: required_triggers (postgres)
 -- A fragment: the triggers that a hold table needs, and the function that each calls if it is installed and enabled.
 -- Each partition and inheritance child needs its own, because a parent's statement trigger does not fire for direct
@@ -133,14 +157,16 @@ WITH RECURSIVE tree (part) AS (
     UNION
     SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = part
 ), required AS (
-    SELECT part, event, CAST(prefix || coalesce('_' || CAST(:column AS text), '') AS name) AS name, (
-        SELECT max(tgfoid) FROM pg_trigger
+    SELECT part, event, CAST(prefix || coalesce('_' || CAST(:column AS text), '') AS name) AS name, function, watched
+    FROM tree CROSS JOIN
+        (VALUES ('redrive_hold_placed', 'INSERT', 4), ('redrive_hold_changed', 'UPDATE', 16)) AS events (prefix, event, bit)
+    LEFT JOIN LATERAL (
+        SELECT tgfoid AS function, {watched_columns} AS watched FROM pg_trigger
         WHERE tgrelid = part AND tgtype & bit > 0 AND tgenabled IN ('O', 'A')
             AND tgfoid IN (to_regproc('redrive_guard_holds'), to_regproc('redrive_guard_tenants'))
             AND tgargs = coalesce(convert_to(CAST(:column AS text), 'UTF8') || decode('00', 'hex'), '')
-    ) AS function
-    FROM tree,
-        (VALUES ('redrive_hold_placed', 'INSERT', 4), ('redrive_hold_changed', 'UPDATE', 16)) AS events (prefix, event, bit)
+        ORDER BY tgfoid DESC LIMIT 1
+    ) AS installed ON true
 )
 
 -- name: required_triggers (sqlite)
@@ -154,10 +180,15 @@ WITH required (name, event) AS (
 -- Count the missing triggers and the changes to the tenant's holds, and report whether the changes need merging.
 {required_triggers}
 SELECT
-    (SELECT count(*) FROM required WHERE function IS NULL),
+    (SELECT count(*) FROM required WHERE function IS NULL OR (
+        watched IS NOT NULL AND (watched @> CAST(:columns AS text[])) IS NOT TRUE)),
     coalesce(sum(changes), 0),
     count(*) > 100 AND coalesce(has_function_privilege(to_regproc('redrive_merge_hold_changes'), 'EXECUTE'), false)
 FROM redrive_hold_change WHERE tenant IN ('', lower(:tenant))
+
+-- name: guards_every_update (postgres)
+{required_triggers}
+SELECT bool_or(event = 'UPDATE' AND watched IS NULL) FROM required
 
 -- name: hold_version (sqlite)
 {required_triggers}

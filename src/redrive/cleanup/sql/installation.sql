@@ -47,15 +47,23 @@ ORDER BY 1, 2
 
 -- name: guard_triggers (postgres)
 -- The triggers that a hold table needs: the table, the name, whether it is up to date, and the DDL to replace it.
+-- The comment lists the :columns that an update trigger watches. Only the table's owner can write one.
 {required_triggers}
 SELECT
-    qualified, name, coalesce(function = to_regproc('redrive_guard_holds'), false),
+    qualified, name, coalesce(function = to_regproc('redrive_guard_holds'), false) AND watched IS NOT DISTINCT FROM wanted,
     format('DROP TRIGGER IF EXISTS %I ON %s', name, qualified),
     format(
-        'CREATE TRIGGER %I AFTER %s ON %s REFERENCING NEW TABLE AS placed FOR EACH STATEMENT EXECUTE FUNCTION %s(%s)',
-        name, event, qualified, CAST(:function AS text), coalesce(quote_literal(CAST(:column AS text)), ''))
+        'CREATE TRIGGER %I AFTER %s ON %s REFERENCING %sNEW TABLE AS placed FOR EACH STATEMENT EXECUTE FUNCTION %s(%s)',
+        name, event, qualified, CASE WHEN wanted IS NOT NULL THEN 'OLD TABLE AS previous ' END,
+        CAST(:function AS text), coalesce(quote_literal(CAST(:column AS text)), '')),
+    format('COMMENT ON TRIGGER %I ON %s IS ', name, qualified)
+        || quote_literal('Watches only ' || array_to_string(wanted, ', '))
 FROM required JOIN pg_class ON pg_class.oid = part,
-    format('%s.%I', CAST(relnamespace AS regnamespace), relname) AS qualified
+    format('%s.%I', CAST(relnamespace AS regnamespace), relname) AS qualified,
+    LATERAL (
+        SELECT CASE WHEN event = 'UPDATE' AND (watched IS NOT NULL OR pg_has_role(relowner, 'USAGE'))
+            THEN CAST(:columns AS text[]) END
+    ) AS choice (wanted)
 ORDER BY part <> CAST(:holds AS regclass), 1, 2
 
 -- name: guard_triggers (sqlite)
