@@ -34,6 +34,10 @@ def application_logs(out: Output, packages: Iterable[str]) -> Iterator[None]:
                 if log.level == logging.NOTSET:
                     stack.callback(log.setLevel, logging.NOTSET)
                     log.setLevel(logging.DEBUG if out.verbosity > 1 else logging.INFO)
+        erasure_log = logging.getLogger("redrive.cleanup.erasures")  # irreversible, so it does not need -v
+        if out.verbosity == 0 and out.is_table and erasure_log.level == logging.NOTSET:
+            stack.callback(erasure_log.setLevel, logging.NOTSET)
+            erasure_log.setLevel(logging.INFO)
         if not console_handlers:
             cli_handler.setLevel(logging.ERROR if out.verbosity < 0 else logging.NOTSET)
             cli_handler.addFilter(_is_unreported)

@@ -6,13 +6,14 @@ import logging
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes, blocked, end_undo_period, run_sweep, upkeep
 from tests.support.cli_rig import ok
-from tests.support.swept_support import Swept
+from tests.support.swept_support import HOLDS, Swept
 from tests.support.waiting import until
 
 from redrive import Redrive
@@ -57,7 +58,17 @@ def test_each_pause_that_covers_a_policy_stops_expiry_until_it_ends(app: Redrive
     with caplog.at_level(logging.INFO, "redrive.cleanup"):
         upkeep(app)
     assert (remaining(app), blocked(app, "erasure_overdue"), blocked(app, "erasure_overdue", "acme")) == (0, [], [])
-    assert [record.args for record in caplog.records if record.name == "redrive.cleanup"] == [(SWEEP, 20)]
+    assert [record.args for record in caplog.records if record.name == "redrive.cleanup.erasures"] == [(SWEEP, 20)]
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_default_worker_logs_an_erasure(swept: Swept, app: Redrive, tmp_path: Path, monkeypatch: Any) -> None:
+    policy = f'table = "note"\ntenant = "tenant"\nage = "at"\nkeep = "180d"\ndatabase = "{swept.url}"\n'
+    holds = ", ".join(f'{option} = "{value}"' for option, value in HOLDS.items())
+    (tmp_path / "redrive.toml").write_text(f'[cleanup.notes]\n{policy}archive = "30d"\nholds = {{ {holds} }}\n')
+    monkeypatch.chdir(tmp_path)
+    log = ok("worker", "--burst", "--ledger", swept.ledger).err
+    assert (remaining(app), log.count("redrive.cleanup.erasures")) == (0, 1)
 
 
 def test_dry_run_of_resume_lists_the_overdue_archives_that_the_pause_covers(app: Redrive) -> None:

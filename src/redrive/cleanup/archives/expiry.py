@@ -25,7 +25,7 @@ RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
 BATCHES_PER_TURN: Final = 100
 """The batches that share a log line. The relay then checks their ``after_delete`` jobs together."""
-_log = logging.getLogger("redrive.cleanup")
+_log = logging.getLogger("redrive.cleanup.erasures")
 
 
 class ArchiveExpiry:
