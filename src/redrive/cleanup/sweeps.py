@@ -613,7 +613,8 @@ class Sweeps:
             table: The table of the row that ``key`` identifies. It need not have a policy.
             key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
                 that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
-            policies: Select only these policies' archives. Required if the name fits several kinds of tenant.
+            policies: Select only these policies' archives. Required if the policies' tenant columns have different
+                names, and no reference shows that they identify the same tenants.
             actor: The caller's name.
         """
         return self._select_for_erasure(tenant, table, key, policies, actor).run(preview=True)
@@ -636,7 +637,8 @@ class Sweeps:
             table: The table of the row that ``key`` identifies. It need not have a policy.
             key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
                 that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
-            policies: Select only these policies' archives. Required if the name fits several kinds of tenant.
+            policies: Select only these policies' archives. Required if the policies' tenant columns have different
+                names, and no reference shows that they identify the same tenants.
             reason: Reason to record in the audit log. It should not identify the person.
             actor: Who erases the records.
 

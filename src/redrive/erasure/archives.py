@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -23,12 +24,13 @@ _REASONS: Final = {
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
     "other_tenant_archive": "this policy has another tenant column, so its archive may contain the tenant's rows under "
     "other names, such as its projects' IDs; erase each with redrive sweep erase NAME --policy POLICY",
-    "ambiguous_archive": "the name fits several kinds of tenant, such as an organisation and a project; if this "
+    "ambiguous_archive": "the name may fit several kinds of tenant, such as an organisation and a project; if this "
     "policy's tenant column identifies the erased tenant, run redrive sweep erase TENANT --policy POLICY",
     "ambiguous_jobs": "the name fits several kinds of tenant, so its sweeps continue, and their jobs stay under this "
     "separate tenant; once they have ended, erase that tenant too",
     "sweep_receipts": "the evidence of past sweeps has the tenant's name and row counts, but no values",
 }
+_log = logging.getLogger("redrive.cleanup.erasures")
 
 
 class TenantArchives:
@@ -51,7 +53,11 @@ class TenantArchives:
                     if erasure.is_ambiguous(db):
                         continue
                 close_tenant_partitions(target, erasure.notations, self._now())
-        return _step_result(erasure, erasure.run(preview=False, time_limit_s=_CALL_S))
+        report = erasure.run(preview=False, time_limit_s=_CALL_S)
+        for sweep in report.sweeps:
+            if sweep.erased:
+                _log.info("%s: permanently erased %d archived records of an erased tenant", sweep.sweep, sweep.erased)
+        return _step_result(erasure, report)
 
 
 def _step_result(erasure: ArchiveErasure, report: ArchiveErasureReport) -> ErasureStepResult:

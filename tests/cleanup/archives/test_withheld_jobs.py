@@ -188,6 +188,48 @@ def test_file_of_a_restorable_row_stays_until_that_row_expires(swept: Swept, arc
         assert removed == ["f2", "f1"]
 
 
+def test_shared_file_is_skipped_without_an_incident_until_its_last_row_is_erased(swept: Swept) -> None:
+    swept.ledger, clock = swept.url, Clock()
+    add_files(swept, 4)
+    upload_again(swept, 1)
+    upload_again(swept, 2, at="2021-01-01")
+    with swept.app(clock, notes={**ARCHIVED, "after_delete": {**JOB, "skip_if_in_use": True}}) as app:
+        assert not [finding for finding in app.sweeps.check() if "note(path)" in finding.what]
+        removed, _ = record_jobs(app), run_sweep(app)
+        assert app.sweeps.erase("acme", reason="request").withheld_jobs == 0
+        upkeep(app)
+        upload_again(swept, 3)  # only the check of late jobs sees this row
+        clock.offset_us += HOUR
+        app.run(burst=True)
+        skipped = app.operations.search(DeliveryFilter(destination="redrive.withheld")).items
+        assert [view.disposition for view in skipped] == ["cancelled"] * 3
+        assert (removed, blocked(app, "held")) == (["f4"], [])
+        expire(swept, app)
+        assert (removed, app.operations.verify().problems) == (["f4", "f2"], ())
+
+
+def test_job_is_skipped_only_if_one_row_has_all_of_its_values(swept: Swept) -> None:
+    add_files(swept, 5)
+    upload_again(swept, 1, 2, 3, 4)
+    swept.do(
+        "ALTER TABLE note ADD bucket TEXT DEFAULT 'eu'",
+        "ALTER TABLE note ADD thumb TEXT",
+        "UPDATE note SET bucket = 'us' WHERE id = 102",
+        "UPDATE note SET thumb = 't' WHERE id = 3",
+        "UPDATE note SET path = 'F4' WHERE id = 5",
+    )
+    jobs = [
+        {"handler": "all", "columns": ["path", "bucket", "thumb"], "skip_if_in_use": True},
+        {"handler": "chosen", "columns": ["id", "path"], "check_reuse": ["path"], "skip_if_in_use": True},
+    ]
+    with swept.app(notes={**PLAIN, "after_delete": jobs}) as app:
+        runs = [record_jobs(app, job["handler"]) for job in jobs]
+        run_sweep(app)
+        expire(swept, app)
+        held = app.operations.search(DeliveryFilter(held=True)).items
+        assert (runs, sorted(view.handler for view in held)) == ([[], []], ["all", "all", "all", "chosen"])
+
+
 def test_check_follows_a_renamed_column_after_the_policy_is_removed(swept: Swept) -> None:
     add_files(swept)
     upload_again(swept, 1)
@@ -383,7 +425,9 @@ def test_opting_out_keeps_the_policy_version_and_rejects_unknown_columns() -> No
         policy = parse_policies({"notes": {**FILES, "after_delete": JOB | options}})["notes"]
         return policy.version, policy.subject
 
-    assert parse(check_reuse=False) == parse()
+    assert parse(check_reuse=False) == parse(skip_if_in_use=True) == parse()
+    with pytest.raises(InvalidInput):
+        parse(check_reuse=False, skip_if_in_use=True)
     for invalid in (["pth"], "false", [], 0):
         with pytest.raises(InvalidInput):
             parse(check_reuse=invalid)

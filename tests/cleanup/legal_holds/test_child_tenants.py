@@ -96,7 +96,8 @@ def test_erasing_an_organisation_names_the_archives_of_its_projects(swept: Swept
         for policy in ("media", "projects"):
             run_sweep(app, policy)
         assert app.sweeps.preview_erase("acme").other_tenant_policies == ("media",)
-        assert [app.sweeps.erase(name, reason="closed").erased for name in ("1", "2", "3", "acme")] == [1, 1, 1, 3]
+        assert [app.sweeps.erase(name, policies=["media"], reason="closed").erased for name in "123"] == [1, 1, 1]
+        assert app.sweeps.erase("acme", reason="closed").erased == 3  # cannot be a project's ID
 
 
 @contextmanager
@@ -114,7 +115,7 @@ def archived_projects(swept: Swept, org_type: str = "INTEGER") -> Iterator[Redri
 
 
 def archived_counts(app: Redrive) -> list[int]:
-    return [len(list(app.sweeps.export(app.sweeps.latest(policy)[0].id))) for policy in ("projects", "media")]
+    return [app.sweeps.show(app.sweeps.latest(policy)[0].id).archive.records for policy in ("projects", "media")]
 
 
 @pytest.mark.parametrize("org_type", ["INTEGER REFERENCES org", "TEXT"])
@@ -149,16 +150,25 @@ def test_erasing_an_organisation_that_left_no_rows_keeps_the_project_with_its_id
         assert archived_counts(app) == [3, 2]
 
 
-@pytest.mark.parametrize("reference", ["", "REFERENCES org"])
-def test_one_kind_of_tenant_is_erased_under_any_column_name(swept: Swept, reference: str) -> None:
+@pytest.mark.parametrize("evidence", ["none", "foreign_key", "references", "tenants"])
+def test_tenant_columns_with_different_names_need_a_policy_or_a_reference(swept: Swept, evidence: str) -> None:
+    reference = "REFERENCES org" if evidence == "foreign_key" else ""
+    options = {"references": ["media.account -> org"], "tenants": {"table": "org", "column": "id"}}
     table(swept, "org", ID, (7,))
     table(swept, "project", f"{ID}, org INTEGER REFERENCES org, at {swept.time}", (1, 7, OLD))
     table(swept, "media", f"{ID}, account INTEGER {reference}, at {swept.time}", (10, 7, OLD))
     media = {**NOTES, "table": "media", "tenant": "account", "archive": "30d"}
+    media |= {evidence: options[evidence]} if evidence in options else {}
     with swept.app(projects={**PROJECTS, "archive": "30d"}, media=media) as app:
         for policy in ("media", "projects"):
             run_sweep(app, policy)
-        assert app.erase_tenant("7", reason="closed").counts["archived_records"] == 2
+        preview, erasure = app.sweeps.preview_erase("7"), app.erase_tenant("7", reason="closed")
+        kept = tuple(entry.name for entry in erasure.remaining if entry.kind == "ambiguous_archive")
+        assert preview.ambiguous_policies == kept == (("media", "projects") if evidence == "none" else ())
+        assert archived_counts(app) == ([1, 1] if kept else [0, 0])
+        if kept:
+            app.sweeps.erase("7", policies=["projects"], reason="closed")
+            assert archived_counts(app) == [0, 1]
 
 
 @contextmanager

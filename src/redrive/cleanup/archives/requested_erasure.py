@@ -22,7 +22,7 @@ from redrive.cleanup.archives.former_databases import find_abandoned_archives
 from redrive.cleanup.archives.key_search import KeySearch
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.reuse_check import find_withheld
-from redrive.cleanup.archives.tenant_kinds import ambiguous_names
+from redrive.cleanup.archives.tenant_kinds import TenantKinds, ambiguous_names
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.identifiers import uuid_notations
 from redrive.cleanup.database.tables import PARTITION, SWEEP
@@ -72,7 +72,7 @@ class ArchiveErasureReport(Record):
     other_tenant_policies: tuple[str, ...] = ()
     """Policies with archived records and another tenant column, such as a project. Erase their tenants separately."""
     ambiguous_policies: tuple[str, ...] = ()
-    """Policies whose records stay because the name fits several kinds of tenant. Select them with ``policies``."""
+    """Policies whose records stay because the name may fit several kinds of tenant. Select them with ``policies``."""
 
 
 class ArchiveErasure:
@@ -81,6 +81,7 @@ class ArchiveErasure:
     def __init__(self, known: KnownPolicies, tenant: str, *, is_customer: bool = False) -> None:
         """Select a tenant's records. With ``is_customer``, the name ``all`` does not select rows without tenants."""
         self._known, self._tenant, self._is_customer = known, tenant, is_customer
+        self._without_tenants = {name for name, policy in known.configured.items() if policy.tenant is None}
         self.notations = sorted({tenant, *uuid_notations(tenant)})
         """The ways in which swept tables may write the tenant."""
         self.databases, self.problems = known.databases()
@@ -144,15 +145,19 @@ class ArchiveErasure:
         deadline = math.inf
         erasers = {target: Eraser(self._known, target) for target in self.databases}
         batches: dict[str, tuple[SweptDatabase, sa.Row[Any]]] = {}  # by ID, because two URLs can name one database
-        needs_policies = False
+        kinds, needs_policies = TenantKinds(self._known.configured.values(), self._tenant), False
         for target in self.databases:
             with self.reporting_problems(), target.read_transaction() as db:
                 if self._policies is None:
+                    kinds.read(db)
                     needs_policies |= self.is_ambiguous(db)
                 for batch in self._list_batches(db):
                     # Holds can be evaluated only through the search path of the batch's own policy.
                     if batch.id not in batches or self._known.database_of(batch.policy) is target:
                         batches[batch.id] = target, batch
+        # Erasing the tenant "all" needs no policy if it selects only rows without tenants.
+        has_tenant_rows = any(batch.policy not in self._without_tenants for _, batch in batches.values())
+        needs_policies |= self._policies is None and has_tenant_rows and kinds.are_several()
         for batch_id, (target, batch) in batches.items():
             if self._records is not None and batch_id not in self._records:
                 continue
@@ -168,7 +173,7 @@ class ArchiveErasure:
         return self._report(preview=preview)
 
     def is_ambiguous(self, db: Connection) -> bool:
-        """Return whether the tenant's name fits several kinds of tenant in a database."""
+        """Return whether a database's schema shows that the name fits several kinds of tenant."""
         return bool(ambiguous_names(db, self._known.configured.values(), [self._tenant]))
 
     def _list_batches(self, db: Connection) -> list[sa.Row[Any]]:
@@ -217,7 +222,9 @@ class ArchiveErasure:
         # A tenant's erasure does not report this count, and waits for the jobs instead.
         for entries in () if preview or self._is_customer else group_by_kind(result.jobs):
             with self.reporting_problems():
-                counts["withheld_jobs"] += len(find_withheld(target, policy, entries))
+                counts["withheld_jobs"] += sum(
+                    not reuse.is_skipped for reuse in find_withheld(target, policy, entries).values()
+                )
         self._counts.setdefault(batch.sweep, Counter()).update(counts)
         return counts["erased"]
 

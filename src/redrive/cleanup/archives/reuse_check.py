@@ -9,7 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
@@ -21,7 +21,7 @@ from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_values import Row, export_value
 from redrive.cleanup.database.columns import TEXT, table_clause
-from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.selection.target import SweptDatabase
 
 _ARCHIVE_TIMEOUT: Final = "10min"
@@ -31,7 +31,15 @@ _NOT_COMPARABLE: Final = ("22", "23", "42883")
 _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
 
 
-def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, str]:
+class Reuse(NamedTuple):
+    """The reason why a job must not run."""
+
+    reason: str
+    is_skipped: bool = False
+    """Whether the job is cancelled, because deleting the other row will enqueue it again. Otherwise it is held."""
+
+
+def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, Reuse]:
     """Return the reason to withhold each job that has one, by idempotency key. The entries must be of one ``kind``."""
     setting, lookups = reuse_setting(policy, entries[0]), entries[0].lookups
     if not (setting and lookups):
@@ -40,17 +48,27 @@ def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Seque
     with target.read_transaction(statement_ms=policy.statement_timeout, snapshot=True) as db, lossless_text(db):
         use_exact_text(db)
         catalog = SchemaCatalog(db)
-        return _ReuseCheck(catalog, entries).run(select_lookups(catalog, lookups, setting))
+        check, selected = _ReuseCheck(catalog, entries), select_lookups(catalog, lookups, setting)
+        reasons = check.run(selected)
+        skipped = set[str]()
+        if {job.skip_if_in_use for job in _configured_jobs(policy, entries[0])} == {True}:
+            fields = entries[0].fields if isinstance(setting, bool) else setting
+            skipped = check.find_shared(selected, fields, reasons)
+        return {key: Reuse(reason, key in skipped) for key, reason in reasons.items()}
 
 
 def reuse_setting(policy: RetentionPolicy, entry: OutboxEntry) -> bool | tuple[str, ...]:
     """Return the present ``check_reuse`` of an entry's job, or the entry's own if the policy has no single answer."""
-    settings = {
-        job.check_reuse
+    settings = {job.check_reuse for job in _configured_jobs(policy, entry)}
+    return settings.pop() if len(settings) == 1 else entry.check_reuse
+
+
+def _configured_jobs(policy: RetentionPolicy, entry: OutboxEntry) -> list[AfterDelete]:
+    return [
+        job
         for job in policy.after_delete
         if job.handler == entry.handler and set(job.columns or policy.key_columns) == entry.fields
-    }
-    return settings.pop() if len(settings) == 1 else entry.check_reuse
+    ]
 
 
 class _ReuseCheck:
@@ -73,6 +91,29 @@ class _ReuseCheck:
                     if owner := owners.get(_folded(value)):
                         matches[key].append(f"{owner} has the same {lookup}")
         return {key: " and ".join(reasons) for key, reasons in matches.items()}
+
+    def find_shared(self, lookups: Sequence[ReuseLookup], fields: Collection[str], jobs: Collection[str]) -> set[str]:
+        """Return the ``jobs`` for which one live or restorable row has exactly the same values in all ``fields``.
+
+        A partial match, such as the same path in another bucket, does not show that the job's own file is in use.
+        """
+        groups: dict[tuple[str, ...], dict[str, tuple[Any, ...]]] = defaultdict(dict)  # by their non-empty fields
+        for entry in self._entries:
+            for key, payload in entry.payloads.items():
+                if key in jobs and (named := tuple(sorted(name for name in fields if payload[name] not in (None, "")))):
+                    groups[named][key] = tuple(payload[name] for name in named)
+        shared = set[str]()
+        for table in {lookup.table for lookup in lookups}:
+            own_lookups = (lookup for lookup in lookups if lookup.table == table)
+            columns = dict(pair for own in own_lookups for pair in zip(own.fields, own.columns, strict=True))
+            for named, values in groups.items():
+                lookup = ReuseLookup(table, tuple(columns.get(name, name) for name in named), named, False)
+                if set(lookup.columns) <= set(live_columns(self._db, table)):
+                    candidates = self._candidates(values.values())
+                    rows = *self._live_values(lookup, candidates), *self._archived_values(lookup, candidates)
+                    in_use = set(map(_as_text, rows))
+                    shared.update(key for key, value in values.items() if _as_text(value) in in_use)
+        return shared
 
     def _job_values(self, lookup: ReuseLookup) -> dict[str, tuple[Any, ...]]:
         """Return the values to look up, by job. NULL and empty text name nothing."""
@@ -134,4 +175,8 @@ def _as_blob(value: Any) -> Any:
 
 def _folded(values: Iterable[Any]) -> tuple[str, ...]:
     """Return a form in which a job's values equal those that matched them, even in a case-insensitive column."""
-    return tuple(str(export_value(value, "")).casefold().rstrip() for value in values)
+    return tuple(text.casefold().rstrip() for text in _as_text(values))
+
+
+def _as_text(values: Iterable[Any]) -> tuple[str, ...]:
+    return tuple(str(export_value(value, "")) for value in values)

@@ -2,6 +2,9 @@
 
 The ledger has one kind of tenant, and nothing shows which. Jobs for such a name are therefore stored under a separate
 tenant, out of reach of the name's tokens, cancellations and erasure.
+
+Jobs are separated only if the schema shows that the kinds differ. Erasing archives cannot be undone, so it needs the
+opposite proof: see :class:`TenantKinds`.
 """
 
 from __future__ import annotations
@@ -11,12 +14,15 @@ from contextlib import suppress
 from functools import cache
 from itertools import permutations
 from typing import Final
+from uuid import UUID
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.catalog.graph import TableLink
 from redrive.cleanup.catalog.links import column_origins, declared_path, lineages, tenant_path
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.database.archive_tables import ARCHIVE, are_installed
 from redrive.cleanup.database.columns import table_clause
 from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy, Via
@@ -70,6 +76,82 @@ def _has_older_workers(ledger: Ledger) -> bool:
     return any(is_older(version, _FIRST_RELEASE) for _, _, version in workers)
 
 
+class TenantKinds:
+    """Groups the policies of all databases by the kind of tenant that a name could identify in them.
+
+    Tenant columns are of one kind if they have the same name other than ``id``, or refer to the same column through
+    foreign keys, declared references, ``children`` or ``tenants``.
+    """
+
+    def __init__(self, configured: Iterable[RetentionPolicy], name: str) -> None:
+        self._configured, self._name = list(configured), name
+        self._resolved: dict[str, list[set[tuple[str, str]]]] = {}
+        """For each policy, the columns that stand for its tenant column, unless the name does not fit its type."""
+        self._unresolved = {policy.name: _shared_name(policy) for policy in self._configured if policy.tenant}
+        """The tenant columns of the policies that count even if no database has their table."""
+
+    def read(self, db: Connection) -> None:
+        """Add the tenant columns of one database."""
+        catalog = SchemaCatalog(db)
+        recorded = [record.policy for records in catalog.policy_records.values() for record in records]
+        has_records = sa.select(ARCHIVE.c.policy).where(ARCHIVE.c.records > 0).distinct()
+        archiving = set(db.scalars(has_records) if are_installed(db) else ())
+        for policy in recorded:
+            if policy.tenant and policy.name in archiving:
+                self._unresolved.setdefault(policy.name, _shared_name(policy))
+        located, children = _locate_tenants(catalog, [*self._configured, *recorded])
+        for policy, (table, column) in located:
+            kinds = self._resolved.setdefault(policy.name, [])
+            if _fits_type(self._name, catalog.columns(table)[column]):
+                kinds.append(column_origins(catalog, children, table, column) | _shared_name(policy))
+                if (tenants := policy.tenants) and catalog.has_columns(tenants.table, {tenants.column}):
+                    kinds[-1].add((catalog.canonical_name(tenants.table), tenants.column))
+
+    def are_several(self) -> bool:
+        """Return whether the name may identify more than one kind of tenant."""
+        columns = [origins for policy_columns in self._resolved.values() for origins in policy_columns]
+        columns += [
+            names or {(policy, "")} for policy, names in self._unresolved.items() if policy not in self._resolved
+        ]
+        kinds: list[set[tuple[str, str]]] = []
+        for origins in columns:
+            merged = origins.union(*(kind for kind in kinds if kind & origins))
+            kinds = [merged, *(kind for kind in kinds if not kind & origins)]
+        return len(kinds) > 1
+
+
+def _shared_name(policy: RetentionPolicy) -> set[tuple[str, str]]:
+    """Return the name of a policy's tenant column without a table, unless it is ``id``, which says nothing."""
+    column = policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant
+    return set() if column in (None, "id") else {("", str(column))}
+
+
+def _fits_type(name: str, column_type: object) -> bool:
+    """Return whether a column of this type could ever have contained ``name``."""
+    if isinstance(column_type, sa.Uuid):
+        try:
+            UUID(name)
+        except ValueError:
+            return False
+    return not isinstance(column_type, sa.Integer) or name.removeprefix("-").isdecimal()
+
+
+def _locate_tenants(
+    catalog: SchemaCatalog, policies: Collection[RetentionPolicy]
+) -> tuple[list[tuple[RetentionPolicy, tuple[str, str]]], list[TableLink]]:
+    """Pair the policies with the table and name of their tenant column, and return the links of their children."""
+    located, children = [], []
+    for policy in policies:
+        catalog.declare(policy)
+    for policy in policies:
+        with suppress(ConfigError):  # its tables were dropped, or are in another database
+            if path := tenant_path(catalog, policy):
+                table = path.links[-1].parent if path.links else catalog.canonical_name(policy.table)
+                located.append((policy, (table, path.column)))
+            children += [declared_path(catalog, policy, lineage)[-1] for lineage in lineages(policy.children)]
+    return located, children
+
+
 def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names: Collection[str]) -> set[str]:
     """Return the names that fit two policies which the schema shows to have different kinds of tenant."""
     catalog = SchemaCatalog(db)
@@ -78,13 +160,9 @@ def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names
     if len(columns) < 2 and "id" not in columns:
         return set()
     policies: dict[tuple[str, str], set[str]] = {}  # by the table and name of their tenant column
-    children = []
-    for policy in known:
-        with suppress(ConfigError):  # its tables were dropped, or are in another database
-            if path := tenant_path(catalog, policy):
-                table = path.links[-1].parent if path.links else catalog.canonical_name(policy.table)
-                policies.setdefault((table, path.column), set()).add(policy.name)
-            children += [declared_path(catalog, policy, lineage)[-1] for lineage in lineages(policy.children)]
+    located, children = _locate_tenants(catalog, known)
+    for policy, column in located:
+        policies.setdefault(column, set()).add(policy.name)
     origins = {column: column_origins(catalog, children, *column) for column in policies}
 
     def differ(outer: tuple[str, str], inner: tuple[str, str]) -> bool:

@@ -313,7 +313,11 @@ def _read_after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
         raise InvalidInput("after_delete needs columns if it names a table", param=option, hint=hint)
     readers: dict[str, Reader] = {"handler": check_slug, "columns": _read_identifiers, "table": _read_identifier}
     readers["check_reuse"] = lambda value, name: value if isinstance(value, bool) else _read_identifiers(value, name)
+    readers["skip_if_in_use"] = boolean
     parsed = tuple(AfterDelete(**_read_options(job, readers, option)) for job in jobs)
+    if any(job.skip_if_in_use and not job.check_reuse for job in parsed):
+        message = "skip_if_in_use needs the check that check_reuse = false turns off"
+        raise InvalidInput(message, param=option, hint="remove one of the two options")
     if any(isinstance(job.check_reuse, tuple) and not set(job.check_reuse) <= set(job.columns) for job in parsed):
         message = "check_reuse names a column that is not among the job's columns"
         raise InvalidInput(message, param=option, hint="use true, false, or some of the names in columns")

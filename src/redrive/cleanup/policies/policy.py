@@ -181,6 +181,8 @@ class AfterDelete:
     """A table whose rows are deleted with the swept rows. Defaults to the swept table."""
     check_reuse: bool | tuple[str, ...] = True
     """Whether a job is held if another row has its values, or the only ``columns`` to compare."""
+    skip_if_in_use: bool = False
+    """Whether a job is cancelled instead of held if one other row has all of its values, or all in ``check_reuse``."""
 
 
 @dataclass(frozen=True, slots=True)

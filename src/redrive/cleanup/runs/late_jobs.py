@@ -20,7 +20,7 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.archive import resolve_jobs
 from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
-from redrive.cleanup.archives.reuse_check import find_withheld
+from redrive.cleanup.archives.reuse_check import Reuse, find_withheld
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.archives.tenant_kinds import job_separator
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -176,7 +176,7 @@ class LateJobs:
     def _check(self, group: _JobGroup) -> None:
         ledger, (target, policy) = self._ledger(), self._locate(group.policy)
         entries, seqs = ledger.read_sync(partial(_read_jobs, group))
-        withheld: dict[str, str] = {}
+        withheld: dict[str, Reuse] = {}
         for similar in outbox.group_by_kind(entries):
             if not similar[0].is_planned:
                 lookups = _plan_lookups(target, policy, similar[0])
@@ -184,10 +184,10 @@ class LateJobs:
             withheld |= find_withheld(target, policy, similar)
         separate = job_separator(ledger, target, policy, {entry.tenant for entry in entries if withheld})
         replacements = [
-            (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reason)
+            (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reuse)
             for entry in entries
             for key, payload in entry.payloads.items()
-            if (reason := withheld.get(key))
+            if (reuse := withheld.get(key))
         ]
 
         def record(tx: Tx, now: int) -> None:
@@ -195,7 +195,7 @@ class LateJobs:
             tx.run(sql("maintenance_forget"), (group.marker("requested"),))
             if withheld:
                 _cancel_replaced([seqs[key] for key in withheld], tx, now)
-                enqueue_withheld(ledger, [(separate(job), reason) for job, reason in replacements], tx, now)
+                enqueue_withheld(ledger, [(separate(job), reuse) for job, reuse in replacements], tx, now)
 
         ledger.transact_sync(record)
         now = ledger.estimate()
@@ -267,4 +267,6 @@ def _is_replaced(lease: Lease, tx: Tx) -> bool:
 
 
 def _cancel_replaced(seqs: Iterable[int], tx: Tx, now: int) -> None:
-    cancel(tx, now, lock_deliveries(tx, seqs), SYSTEM_ACTOR, "replaced by a withheld job; see: redrive status")
+    cancel(
+        tx, now, lock_deliveries(tx, seqs), SYSTEM_ACTOR, "replaced by a withheld job, because its values are in use"
+    )

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archives.claims import claim, next_due
-from redrive.cleanup.archives.reuse_check import find_withheld, reuse_setting
+from redrive.cleanup.archives.reuse_check import Reuse, find_withheld, reuse_setting
 from redrive.cleanup.archives.tenant_kinds import job_separator
 from redrive.cleanup.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.cleanup.policies.policy import RetentionPolicy
@@ -26,6 +26,7 @@ from redrive.domain.job_options import NO_OPTIONS
 from redrive.domain.units import TEN_YEARS
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR, paused_scopes
 from redrive.ledger.tables.history import BY_OPERATOR
@@ -51,8 +52,8 @@ class JobQueue(NamedTuple):
 def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, ledger: Ledger) -> bool:
     """Enqueue the jobs of some outbox entries whose handler is registered. Returns whether there was such an entry.
 
-    A job whose values belong to another row is enqueued on hold. A job that cannot be checked, or that the ledger would
-    reject, stays in the outbox without delaying the others.
+    A job whose values belong to another row is enqueued on hold, or as cancelled. A job that cannot be checked, or that
+    the ledger would reject, stays in the outbox without delaying the others.
     """
     groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers(), ledger)), None
     separate = job_separator(ledger, target, policy, {entry.tenant for entries in groups for entry in entries})
@@ -102,7 +103,7 @@ def _claim_entries(
 def _relay(
     target: SweptDatabase,
     entry: outbox.OutboxEntry,
-    withheld: Mapping[str, str],
+    withheld: Mapping[str, Reuse],
     checked_at: int,
     queue: JobQueue,
     ledger: Ledger,
@@ -134,22 +135,28 @@ def _relay(
             db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
 
 
-def log_withheld(policy: str, handler: str, withheld: Mapping[str, str]) -> None:
-    """Warn once for each reason to withhold jobs."""
-    for reason, count in Counter(withheld.values()).items():
-        message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
-        _log.warning(message, policy, count, handler, reason)
+def log_withheld(policy: str, handler: str, withheld: Mapping[str, Reuse]) -> None:
+    """Log one line for each reason to withhold or skip jobs."""
+    for reuse, count in Counter(withheld.values()).items():
+        if reuse.is_skipped:
+            _log.info("%s: skipped %d after_delete jobs of %s, because %s", policy, count, handler, reuse.reason)
+        else:
+            message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
+            _log.warning(message, policy, count, handler, reuse.reason)
 
 
-def enqueue_withheld(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, str]], tx: Tx, now: int) -> None:
-    """Enqueue jobs on hold, each with the reason in its history. A job that exists already is left as it is."""
+def enqueue_withheld(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, Reuse]], tx: Tx, now: int) -> None:
+    """Enqueue jobs on hold, with the reason in their history, and cancel the skipped ones. Existing jobs are left."""
     # If a job expired, a replay of its handler's dead letters would run it.
     lasting = (job._replace(policy=replace(job.policy, max_age=TEN_YEARS)) for job, _ in jobs)
     held = [job._replace(destination=WITHHELD, hold=HoldReason.OPERATOR) for job in lasting]
     results = ledger.accept_own(tx, now, held)
     created = defaultdict(list)
-    for result, (_, reason) in zip(results, jobs, strict=True):
+    for result, (_, reuse) in zip(results, jobs, strict=True):
         if result.decided is AcceptResult.CREATED:
-            created[reason].append((result.seq, 0, 0))
-    for reason, deliveries in created.items():
-        record_transitions(tx, now, deliveries, "held", SYSTEM_ACTOR, reason, BY_OPERATOR)
+            created[reuse].append((result.seq, 0, 0))
+    for reuse, deliveries in created.items():
+        record_transitions(tx, now, deliveries, "held", SYSTEM_ACTOR, reuse.reason, BY_OPERATOR)
+        if reuse.is_skipped:
+            skipped = lock_deliveries(tx, [seq for seq, _, _ in deliveries])
+            cancel(tx, now, skipped, SYSTEM_ACTOR, f"skipped, because {reuse.reason}")

@@ -54,6 +54,7 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     chosen = {
         name for job in graph.policy.after_delete if job.check_reuse is not True for name in job.check_reuse or ()
     }
+    chosen.update(name for job in graph.policy.after_delete if job.skip_if_in_use for name in job.columns)
     for lookup in dict.fromkeys(reuse_lookups(catalog, graph)):
         (column,) = graph.table(lookup.table, lookup.columns).c
         value = sa.func.nullif(sa.cast(column, TEXT), "").label("value")
@@ -65,7 +66,11 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
                 f"{lookup} repeats another row's value in {repeat_count:,} of {row_count:,} sampled rows; "
                 "an after_delete job is withheld if another row still has its value"
             )
-            yield False, message, "set the job's check_reuse to the columns that identify the files that it removes"
+            hint = (
+                "if rows share files, add skip_if_in_use = true to the job; "
+                "otherwise set its check_reuse to the columns that identify the files that it removes"
+            )
+            yield False, message, hint
         elif row_count > _SMALL_TABLE_ROWS and not catalog.has_index(lookup.table, lookup.columns):
             message = f"checking after_delete jobs for reused values may scan {lookup}, which has no index"
             yield (

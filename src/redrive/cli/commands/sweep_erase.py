@@ -102,8 +102,10 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         )
     if report.ambiguous_policies:
         output.warn(
-            f"{report.tenant} fits several kinds of tenant, so its records stay in: "
-            f"{', '.join(report.ambiguous_policies)}; pass --policy for each policy whose tenant column you mean"
+            f"{report.tenant} may fit several kinds of tenant, because the policies' tenant columns differ, "
+            "so its records stay in: "
+            f"{', '.join(report.ambiguous_policies)}; pass --policy for each policy whose tenant column you mean, "
+            "or declare references if the columns identify the same tenants"
         )
     for problem in report.problems:
         output.warn(problem)
