@@ -158,8 +158,8 @@ class Sweeps:
 
         Args:
             database: Install only in this database, a URL or ``env:NAME``. By default, in every policy's database.
-            forget: Names of deleted or edited policies. Their hold sources that no policy declares any more stop
-                protecting rows, and their unused triggers are removed. Each such source is audited.
+            forget: Names of deleted or edited policies. Their hold sources and references that no policy declares any
+                more stop protecting rows, and their unused triggers are removed. Each such source is audited.
             allow_published: Install even if a publication includes redrive's tables.
             actor: Recorded in the audit log.
         """

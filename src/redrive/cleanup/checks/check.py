@@ -113,7 +113,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
             f"an edit or a migration could end these unrecorded holds unnoticed: {'; '.join(links)}",
             RECORD_LINKS_HINT,
         )
-    yield from _recorded_reference_problems(catalog, policy)
+    yield from _recorded_reference_problems(catalog, rows.graph)
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     yield from _guard_problems(db, rows.graph)
@@ -150,15 +150,20 @@ def run_if_permitted(
     return problems
 
 
-def _recorded_reference_problems(catalog: SchemaCatalog, policy: RetentionPolicy) -> Iterator[Problem]:
+def _recorded_reference_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report the differences between the declared references and the recorded ones."""
+    policy = graph.policy
     if references := unrecorded_references(catalog, policy):
         yield False, f"these references are not recorded yet: {'; '.join(map(str, references))}", RECORD_LINKS_HINT
     for name, reference in withdrawn_references(catalog, (policy, *policy.peers)):
         message = f'"{reference}" still applies, because policy {name} declared it'
         hint = f"to end it, also for archived rows, run: redrive sweep install --forget {shlex.quote(name)}"
-        # A policy that this application does not define may belong to another one.
-        yield (False, message, hint) if name == policy.name else note(message, hint)
+        if name == policy.name:
+            yield False, message, hint
+        elif any(
+            catalog.overlap(node.table, table) for node in graph.nodes for table in (reference.table, reference.to)
+        ):
+            yield consequence(message, hint)  # no warning, because that policy may belong to another application
 
 
 def _guard_problems(db: Connection, graph: Graph) -> Iterator[Problem]:
