@@ -101,8 +101,8 @@ def install(
         list[str] | None,
         typer.Option(
             "--forget",
-            help="End the legal holds that this deleted or edited policy no longer declares, and remove their triggers"
-            " (repeatable)",
+            help="End the legal holds and references that this deleted or edited policy no longer declares, and remove"
+            " their triggers (repeatable)",
             metavar="POLICY",
         ),
     ] = None,
