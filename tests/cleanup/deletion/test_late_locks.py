@@ -185,7 +185,7 @@ def with_pages(policy: dict[str, Any], action: str) -> dict[str, Any]:
 def test_late_row_cannot_move_to_another_parent_without_its_children(
     swept_postgres: Swept, writer: Writer, policy: dict[str, Any], action: str, move: str
 ) -> None:
-    writer.execute(FILES_WITH_PAGES)
+    writer.execute(f"{FILES_WITH_PAGES}; INSERT INTO file VALUES (0, 1)")  # a batch would skip an empty table
 
     def add_and_move_file(sql: str) -> None:
         open_change.close()
@@ -193,7 +193,7 @@ def test_late_row_cannot_move_to_another_parent_without_its_children(
         if 'DELETE FROM "public"."page"' in sql or 'UPDATE "public"."page"' in sql:
             writer.execute(ADD_FILE_WITH_PAGE)
             if move == "during":
-                writer.execute("BEGIN; UPDATE file SET note = 2")
+                writer.execute("BEGIN; UPDATE file SET note = 2 WHERE id > 0")
                 open_change.enter_context(commit_when_awaited(writer))
 
     policies = {"notes": with_pages(policy, action)}

@@ -71,12 +71,16 @@ class Archiver:
         """
         return self._statements.copies(node)
 
-    def prepare(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> None:
-        """Copy the values that resets and triggers will overwrite. Call this before clearing a node's references."""
-        statements = self._statements.for_deletion(node, deletion)
+    def copy_originals(self, node: Node, parameters: dict[str, Any]) -> None:
+        """Copy the values that triggers may overwrite, if ``node`` is the first to be deleted or skipped."""
         if node is next(iter(self._graph.deletion_order), self._graph.root):
             for original in self._statements.originals():
                 self._copy(self._originals_id, original, parameters)
+
+    def prepare(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> None:
+        """Copy the values that resets and triggers will overwrite. Call this before clearing a node's references."""
+        statements = self._statements.for_deletion(node, deletion)
+        self.copy_originals(node, parameters)
         if statements.lock is not None:
             self._db.execute(statements.lock, parameters)
         for reset in statements.resets:

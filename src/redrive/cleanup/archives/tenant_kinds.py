@@ -148,6 +148,7 @@ def _locate_tenants(
             if path := tenant_path(catalog, policy):
                 table = path.links[-1].parent if path.links else catalog.canonical_name(policy.table)
                 located.append((policy, (table, path.column)))
+            catalog.preload(lineage[-1].table for lineage in lineages(policy.children))
             children += [declared_path(catalog, policy, lineage)[-1] for lineage in lineages(policy.children)]
     return located, children
 

@@ -190,6 +190,10 @@ class Node:
     """Rows whose reference to this node a batch clears. Those that can be held are also in ``altered``."""
     reset_key: tuple[str, ...] = ()
     """For a ``set_null`` child, the columns by which the archive identifies its rows, if there is an archive."""
+    updated: list[Node] = field(default_factory=list)
+    """All rows whose reference to this node is reset or updated, whether or not they can be held."""
+    parts: frozenset[str] = frozenset()
+    """The table with its partitions and inheriting tables."""
 
     @property
     def can_be_held(self) -> bool:
@@ -218,6 +222,11 @@ class Node:
     def can_gain_referrers(self) -> bool:
         """Whether a blocking reference is only declared, so that locking these rows does not keep out new referrers."""
         return not all(reference.link.enforced or reference.is_hold for reference in self.references)
+
+    @property
+    def must_leave_no_rows(self) -> bool:
+        """Whether a child row that its deletion leaves may have lost its own children, or may yet cascade."""
+        return bool(self.children or self.set_null or self.path[-1].has_partial_key)
 
     def parent_key_protections(self) -> Iterator[tuple[Protection, TableLink]]:
         """Yield the holds on a parent's key as holds on the link's own columns, which outlive the parent row."""
@@ -277,6 +286,8 @@ class Graph:
     """The conditions and ``age`` expressions that PostgreSQL's catalog shows to read no time without a zone."""
     has_own_child_tenants: bool = False
     """Whether a child's holds are matched by another kind of tenant, such as a project within an organisation."""
+    has_subqueries: bool = False
+    """Whether the SQL that selects rows on PostgreSQL may read other rows, directly or through a function."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
@@ -487,6 +498,15 @@ class Graph:
         ]
 
     @cached_property
+    def awaited_nodes(self) -> list[Node]:
+        """The other nodes that a batch changes, if it must wait for their writers before it repeats a subquery.
+
+        Otherwise a deletion or reset could wait for a transaction that makes ``where`` false, and then continue.
+        """
+        changed = (near for node in self.nodes for near in (*node.children, *node.updated))
+        return [node for node in changed if node not in self.locked_nodes] if self.has_subqueries else []
+
+    @cached_property
     def rechecked_nodes(self) -> list[Node]:
         """The nodes that can gain a protected row despite a batch's locks, their parents, and any that gain referrers.
 
@@ -501,6 +521,26 @@ class Graph:
             for node in nodes
             if node.can_gain_referrers
             or (has_late_rows and any(near.can_gain_rows for near in (node, *node.children, *node.set_null)))
+        ]
+
+    def rechecked_with(self, node: Node) -> list[Node]:
+        """Return the :attr:`rechecked_nodes` whose tests a statement on ``node`` must repeat.
+
+        They are the nodes whose rows it can change or cut off from the swept row, and the late rows above those. The
+        tests of any other node are left to its own deletion and its parents', which roll back this statement too.
+        """
+        if node not in self.rechecked_nodes:
+            return []
+        reached = [node]
+        for near in reached:
+            same_rows = (other for other in self.rechecked_nodes if other.parts & near.parts)
+            referrers = (exempt for reference in near.references for exempt in reference.unless)
+            reached += {*near.children, *near.updated, *same_rows, *referrers}.difference(reached)
+        paths_above = {near.path[:length] for near in reached for length in range(len(near.path))}
+        return [
+            other
+            for other in self.rechecked_nodes
+            if other in reached or (other.can_gain_rows and other.path in paths_above)
         ]
 
     @cached_property
@@ -526,6 +566,8 @@ class Graph:
         After waiting for a concurrent update, PostgreSQL re-evaluates conditions on the row itself but does not see
         changes to other tables. So no update may be able to change which rows of other tables matter.
         """
+        if self.has_subqueries:
+            return False
         root = self.root
         is_plain_delete = (
             self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
@@ -549,7 +591,8 @@ class Graph:
             link.parent for node in self.affected_nodes for path in self.tenant_paths(node) for link in path.links
         ]
         parent_tables += [link.parent for link in self.owner_links]
-        return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *parent_tables]))
+        nodes = [self.root, *self.locked_nodes, *self.awaited_nodes]
+        return list(dict.fromkeys([*(node.table for node in nodes), *parent_tables]))
 
     def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
         """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""

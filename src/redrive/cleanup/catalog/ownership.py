@@ -40,6 +40,7 @@ class Ownership:
             (candidate, lineage) for candidate in (policy, *peers) for lineage in lineages(candidate.children)
         ]
         """Each child table that a policy declares, as the policy and the chain of children that leads to the table."""
+        catalog.preload(lineage[-1].table for lineage in lineages(policy.children))
         self._excluded_columns: list[tuple[str, str]] = []
         """The (table, column) references through which rows do not inherit legal holds."""
         for name in policy.not_owned_by:

@@ -27,6 +27,7 @@ from redrive.cleanup.database.columns import (
     expression,
     quote_table,
     read_column_types,
+    read_many_column_types,
     split_name,
     table_clause,
 )
@@ -84,6 +85,7 @@ class SchemaCatalog:
         """The type of every expression examined so far, by table and SQL text."""
         self._inspector = sa.inspect(db)
         self._names: dict[str, str] = {}
+        self._primary_keys: dict[str, tuple[str, ...]] = {}
         self._known_zones = {"UTC": True}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
         self._child_tables: dict[str, list[str]] = {}
@@ -171,6 +173,19 @@ class SchemaCatalog:
             self.types[table] = read_column_types(self.db, table)
         return self.types[table]
 
+    def preload(self, tables: Iterable[str]) -> None:
+        """Cache the columns and primary keys of PostgreSQL tables, with a few queries per schema, not per table."""
+        names_by_schema: dict[str | None, dict[str, str]] = {}
+        for table in tables if self.is_postgres else ():
+            if table not in self.types and self.has_table(table):
+                schema, name = split_name(table)
+                names_by_schema.setdefault(schema, {})[name] = table
+        for schema, names in names_by_schema.items():
+            for name, types in read_many_column_types(self.db, schema, list(names)).items():
+                self.types[names[name]] = types
+            for (_, name), key in self._inspector.get_multi_pk_constraint(schema, list(names)).items():
+                self._primary_keys[names[name]] = tuple(key["constrained_columns"])
+
     def expression_type(self, table: str, sql: str) -> TypeEngine[Any]:
         """Return the type of an expression over a table's columns, or NullType unless it is a time or an integer."""
         key = self.canonical_name(table), sql
@@ -249,6 +264,8 @@ class SchemaCatalog:
 
     def primary_key(self, table: str) -> tuple[str, ...]:
         """Return the primary key's columns, if there is one."""
+        if table in self._primary_keys:
+            return self._primary_keys[table]
         schema, name = split_name(table)
         return tuple(self._inspector.get_pk_constraint(name, schema)["constrained_columns"])
 

@@ -26,6 +26,7 @@ from redrive.cleanup.catalog.graph import (
 from redrive.cleanup.catalog.links import declared_path, is_other_kind_of_tenant, set_null_link, tenant_path
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
+from redrive.cleanup.catalog.subqueries import has_subqueries
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
 from redrive.cleanup.catalog.zone_dependence import zone_independent_sql
 from redrive.cleanup.database import identifiers
@@ -197,6 +198,7 @@ class _Builder:
             has_row_addresses=catalog.has_row_addresses(root.table),
             has_small_hold_tables=bool(hold_tables) and all(map(catalog.is_small, hold_tables)),
         )
+        graph = replace(graph, has_subqueries=has_subqueries(catalog.db, graph))
         return replace(graph, zone_independent_sql=zone_independent_sql(catalog.db, graph))
 
     def protecting_tables(self) -> list[str]:
@@ -342,6 +344,7 @@ class _Builder:
         """Build the node of the rows whose reference is reset or updated. Track it if legal holds can protect them."""
         self._altered_tables.append(link.table)
         altered = self._protected_node(link.table, (*node.path, link), declared=False, is_reset=True)
+        node.updated.append(altered)
         if altered.can_be_held:
             node.altered.append(altered)
         return altered
@@ -393,7 +396,7 @@ class _Builder:
         """
         # Reading a table's columns checks that it exists, and caches their types for the graph.
         self._catalog.columns(table)
-        node = Node(table, path, declared)
+        node = Node(table, path, declared, parts=frozenset(self._catalog.parts(table)))
         keeps_other_tenants = bool(path) and not (is_reset or node.is_in_parent_table or self._deletes_unexpired(table))
         protections = (self._node_protection(node, source, keeps_other_tenants) for source in self._holds_on(table))
         node.protections = list(dict.fromkeys(protections))

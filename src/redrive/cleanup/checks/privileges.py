@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -28,13 +29,14 @@ def find_missing_privileges(db: Connection, needs: Iterable[RequiredPrivilege]) 
     """Return one problem for each missing privilege, with its GRANT statement as the hint."""
     if db.dialect.name != "postgresql":
         return []
-    problems: dict[str, Problem] = {}
-    for need in dict.fromkeys(needs):
+    records = []
+    for number, need in enumerate(dict.fromkeys(needs)):
         schema, table = split_name(need.table)
-        parameters = {"schema": schema, "table": table, "privilege": need.privilege, "columns": list(need.columns)}
-        for privilege, role in db.execute(statement("missing_grants"), parameters):
-            message = f"role {role} needs {privilege} to {need.purpose}"
-            problems.setdefault(privilege, (True, message, f"GRANT {privilege} TO {role}"))
+        records.append({**need._asdict(), "number": number, "schema_name": schema, "table_name": table})
+    problems: dict[str, Problem] = {}
+    for privilege, role, purpose in db.execute(statement("missing_grants"), {"needs": json.dumps(records)}):
+        message = f"role {role} needs {privilege} to {purpose}"
+        problems.setdefault(privilege, (True, message, f"GRANT {privilege} TO {role}"))
     return list(problems.values())
 
 
@@ -86,6 +88,8 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
             yield RequiredPrivilege(link.table, "SELECT", "clear references", link.columns)
             yield RequiredPrivilege(link.table, "UPDATE", "clear references", link.cleared)
     yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
+    for node in graph.awaited_nodes:
+        yield RequiredPrivilege(node.table, "SELECT", "lock rows", node.path[-1].columns)
     yield from _record_privileges(graph)
 
 

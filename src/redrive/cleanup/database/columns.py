@@ -6,6 +6,7 @@ columns accept any value and are represented without a type.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -55,6 +56,14 @@ def read_column_types(db: Connection, name: str) -> Types:
         return {column["name"]: _base_type(column["type"]) for column in inspector.get_columns(table, schema)}
     except sa.exc.NoSuchTableError:
         raise ConfigError(f"there is no table {name}", param="cleanup") from None
+
+
+def read_many_column_types(db: Connection, schema: str | None, tables: Sequence[str]) -> dict[str, Types]:
+    """Return the column types of those ``tables`` that exist in a PostgreSQL schema, with the queries for one."""
+    return {
+        table: {column["name"]: _base_type(column["type"]) for column in columns}
+        for (_, table), columns in sa.inspect(db).get_multi_columns(schema, list(tables)).items()
+    }
 
 
 def _base_type(column_type: TypeEngine[Any]) -> TypeEngine[Any]:

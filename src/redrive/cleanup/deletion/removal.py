@@ -85,7 +85,7 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
             yield from copying.executions(node, action, values)
         else:
             yield action, values
-        yield from ((checks[node], values) for checks in (rows.rechecks, rows.leftovers) if node in checks)
+        yield from ((checks[node], values) for checks in (rows.probes, rows.leftovers, rows.rechecks) if node in checks)
 
 
 def remove(
@@ -184,13 +184,18 @@ def _try_removal(
     """Remove descendants and then ``keys``. If fewer keys are returned, the caller must roll back and try those."""
     parameters, child_count = rows.key_parameters(scope, keys), 0
     for node, deletion in zip(rows.graph.deletion_order, rows.child_deletions, strict=True):
+        if node in rows.probes and not db.scalar(rows.probes[node], parameters):
+            if archiver is not None:
+                archiver.copy_originals(node, parameters)
+            continue
         node_archiver = archiver if archiver is not None and archiver.copies(node) else None
         late_rows = _prepare_removal(db, rows, node, deletion, parameters, node_archiver)
         deleted_count = late_rows.change(node, partial(_delete_rows, db, node, deletion, parameters, node_archiver))
-        if node in rows.rechecks and len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
-            return free_keys, 0
         if node in rows.leftovers and db.scalar(rows.leftovers[node], parameters):
-            raise ChildrenChanged(node, *node.children)
+            if len(free_keys := _fetch_keys(db, (rows.rechecks[node], parameters))) < len(keys):
+                return free_keys, 0
+            if node.can_gain_rows and node.must_leave_no_rows:
+                raise ChildrenChanged(node, *node.children)
         child_count += deleted_count
     return _remove_roots(db, rows, scope, keys, archiver), child_count
 

@@ -59,6 +59,7 @@ class Conditions:
         self.blocked: list[tuple[str, Test]] = []
         """The other tests, each with the table that blocks the row."""
         self._node_tests: dict[Node, list[Test]] = {}
+        self._repeated_tests: dict[Node, list[Test]] = {}
         for node in graph.affected_nodes:
             held_count, blocked_count = len(self.held), len(self.blocked)
             self._add_node_tests(node)
@@ -72,14 +73,15 @@ class Conditions:
             # table scans whose cost it considers negligible beside a walk to the owners.
             self.free = self.free.is_(sa.true())
 
-    @cached_property
-    def still_free(self) -> Test:
-        """The part of :attr:`free` that another transaction can make false after a batch has taken its locks."""
-        nodes = self._graph.rechecked_nodes
-        tests = [test for node in nodes for test in self._node_tests.get(node, ())]
-        if origins := [self._origin(node) for node in nodes if node.owners]:
-            tests.append(any_held_owner(self._graph, origins, self.is_held))
-        return and_(*(~test for test in tests)).is_(sa.true()) if tests else sa.true()
+    def still_free(self, node: Node) -> list[Test]:
+        """Return the part of :attr:`free`, if any, that a statement on ``node`` must repeat despite a batch's locks."""
+        if node not in self._repeated_tests:
+            nodes = self._graph.rechecked_with(node)
+            tests = [test for near in nodes for test in self._node_tests.get(near, ())]
+            if origins := [self._origin(near) for near in nodes if near.owners]:
+                tests.append(any_held_owner(self._graph, origins, self.is_held))
+            self._repeated_tests[node] = [and_(*(~test for test in tests)).is_(sa.true())] if tests else []
+        return self._repeated_tests[node]
 
     @cached_property
     def by_source(self) -> list[tuple[Node | Owner, Protection, Test]]:

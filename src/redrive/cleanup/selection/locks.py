@@ -19,7 +19,7 @@ from sqlalchemy import Connection, and_
 from redrive.cleanup.catalog.graph import Graph, Node, Owner
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
-from redrive.cleanup.database.columns import TEXT, condition
+from redrive.cleanup.database.columns import TEXT, any_row, condition
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.process.shared_objects import create_dicts
 
@@ -69,6 +69,8 @@ class RowLocks:
         for node in graph.locked_nodes:
             locks_by_depth[len(node.path)].append(lock_query(*self._rows_of(node)))
             origins.append(self._origin(node, *self._rows_of(node)))
+        for node in graph.awaited_nodes:
+            locks_by_depth[len(node.path)].append(lock_query(*self._rows_of(node)))
         levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
         return [*levels, *lock_owners(graph, origins)]
 
@@ -98,6 +100,10 @@ class RowLocks:
         saved_count = sa.func.set_config(_COUNT_SETTING, sa.cast(sa.func.count(), TEXT), sa.true())
         query = sa.select(saved_count).select_from(table).where(row_filter).correlate(None)
         return [query.scalar_subquery().is_not(None)]
+
+    def any_row_query(self, node: Node) -> sa.Select[Any]:
+        """Return the query for whether a child node has any row to lock. It takes no lock itself."""
+        return sa.select(any_row(*self._rows_of(node)))
 
     def for_ancestors(self, node: Node, table: sa.FromClause, which: Test) -> list[sa.Select[Any]]:
         """Return the queries that lock the ancestors that determine the holds and tenant of the rows in ``which``."""

@@ -180,27 +180,33 @@ class Rows:
                 yield ~any_row(row, *is_child)
 
     @cached_property
+    def probes(self) -> dict[Node, Any]:
+        """For each deletion that locks late rows or repeats hold tests, the query for whether it has any rows.
+
+        Skipping the deletion is the same as running it at that moment. A parent's deletion still tests later rows.
+        """
+        nodes = [node for node in self.graph.deletion_order if node in self.rechecks or node in self.graph.late_nodes]
+        return {node: self.row_locks.any_row_query(node) for node in nodes}
+
+    @cached_property
+    def leftovers(self) -> dict[Node, Any]:
+        """For each deletion in :attr:`rechecks`, the query for whether it has left any row."""
+        return {node: sa.select(any_row(*self._descendants_of(node, self.matches_keys))) for node in self.rechecks}
+
+    @cached_property
     def rechecks(self) -> dict[Node, Any]:
-        """For each deletion that repeats hold tests, the query for the ``keys`` with which the batch may continue.
+        """For each deletion that may leave rows, the query for the ``keys`` with which the batch may then continue.
 
         Such a deletion leaves the rows of a key that has become protected. The protection may end again before the
         next statement, so the query also looks for remaining rows, which a cascade would delete without a copy.
         """
         queries = {}
         for node in set(self.graph.rechecked_nodes).intersection(self.graph.deletion_order):
-            queries[node] = sa.select(*_labelled_values(self._key)).where(self._locked_rows_filter(node))
-            if not (node.can_gain_rows or node.is_in_parent_table):
-                queries[node] = queries[node].where(~self.conditions.has_descendants(node))
+            if node.must_leave_no_rows or self.conditions.still_free(node):
+                queries[node] = sa.select(*_labelled_values(self._key)).where(self._locked_rows_filter(node))
+                if not (node.can_gain_rows or node.is_in_parent_table):
+                    queries[node] = queries[node].where(~self.conditions.has_descendants(node))
         return queries
-
-    @cached_property
-    def leftovers(self) -> dict[Node, Any]:
-        """The queries for whether a deletion has left a late row that may have lost children, or may yet cascade."""
-        return {
-            node: sa.select(any_row(*self._descendants_of(node, self.matches_keys)))
-            for node in self.rechecks
-            if node.can_gain_rows and (node.children or node.set_null or node.path[-1].has_partial_key)
-        }
 
     @cached_property
     def reference_updates(self) -> dict[Node, Any]:
@@ -238,9 +244,7 @@ class Rows:
         On PostgreSQL, a child table without a foreign key can gain a protected row despite the lock. Statements on
         that child, its parent and its descendants therefore repeat their tests.
         """
-        if node in self.graph.rechecked_nodes:
-            return and_(self.matches_keys, self.conditions.still_free)
-        return self.matches_keys
+        return and_(self.matches_keys, *self.conditions.still_free(node))
 
     @cached_statement
     def remove(self, scope: Scope) -> Any:

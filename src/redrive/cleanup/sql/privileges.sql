@@ -1,26 +1,30 @@
 -- name: missing_grants (postgres)
--- The privileges that the current role lacks to use a table, and the role's name. Without :columns, a privilege on any
--- column is enough. The table is looked up in pg_class because a cast to regclass fails without USAGE on its schema.
-SELECT needed.privilege, quote_ident(current_user)
-FROM pg_class AS class
+-- The privileges that the current role lacks for :needs, a JSON array, and the role's name. Without columns, a privilege
+-- on any column is enough. Tables are looked up in pg_class because a cast to regclass fails without USAGE on the schema.
+SELECT needed.privilege, quote_ident(current_user), need.purpose
+FROM json_to_recordset(CAST(:needs AS json))
+    AS need (number integer, schema_name name, table_name name, privilege text, columns text[], purpose text)
+JOIN pg_class AS class ON relname = need.table_name
 JOIN pg_namespace AS space ON space.oid = relnamespace
 CROSS JOIN LATERAL (VALUES
-    (format('USAGE ON SCHEMA %I', nspname), has_schema_privilege(space.oid, 'USAGE')),
+    (1, format('USAGE ON SCHEMA %I', nspname), has_schema_privilege(space.oid, 'USAGE')),
     (
-        format('%s ON %I.%I', CAST(:privilege AS text), nspname, relname),
+        2,
+        format('%s ON %I.%I', need.privilege, nspname, relname),
         CASE
-            WHEN :privilege = 'DELETE' THEN has_table_privilege(class.oid, :privilege)
-            ELSE has_any_column_privilege(class.oid, :privilege) AND NOT EXISTS (
+            WHEN need.privilege = 'DELETE' THEN has_table_privilege(class.oid, need.privilege)
+            ELSE has_any_column_privilege(class.oid, need.privilege) AND NOT EXISTS (
                 SELECT FROM pg_attribute
-                WHERE attrelid = class.oid AND attname = ANY (CAST(:columns AS text[]))
-                    AND NOT has_column_privilege(class.oid, attnum, :privilege))
+                WHERE attrelid = class.oid AND attname = ANY (need.columns)
+                    AND NOT has_column_privilege(class.oid, attnum, need.privilege))
         END
     )
-) AS needed (privilege, granted)
-WHERE relname = :table AND NOT granted AND coalesce(
-    nspname = :schema,
+) AS needed (number, privilege, granted)
+WHERE NOT granted AND coalesce(
+    nspname = need.schema_name,
     class.oid = to_regclass(quote_ident(relname)),
     nspname IN ({search_path}))
+ORDER BY need.number, needed.number
 
 -- name: search_path (postgres)
 -- A fragment: the schemas in the search_path setting. Unlike current_schemas, it includes those without USAGE.

@@ -1,0 +1,134 @@
+"""A transaction makes a policy's ``where`` false, and commits while a batch waits for its lock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.archive_support import add_notes, role_url
+from tests.cleanup.open_writers import commit_when_awaited
+from tests.support.swept_support import POLICY, Swept
+
+from redrive import Redrive
+from redrive.cleanup.deletion.batch import process_batch
+from redrive.cleanup.policies.options import build
+from redrive.cleanup.selection.rows import Rows
+
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-retests-where")]
+
+SCHEMA = """
+ALTER TABLE note ADD body text DEFAULT 'text', ADD deleted_at timestamptz;
+CREATE TABLE post (id integer PRIMARY KEY, note integer REFERENCES note ON DELETE {action}, is_public boolean);
+CREATE VIEW public_post AS SELECT * FROM post WHERE is_public;
+CREATE FUNCTION is_used(integer) RETURNS boolean LANGUAGE plpgsql STABLE
+    AS 'BEGIN RETURN EXISTS (SELECT FROM post WHERE note = $1 AND is_public); END';
+CREATE OPERATOR @! (RIGHTARG = integer, FUNCTION = is_used);
+INSERT INTO post VALUES (1, 1, false)
+"""
+UNUSED = "NOT EXISTS (SELECT FROM post WHERE post.note = note.id AND is_public)"
+NOTES = {**POLICY, "holds": False, "where": UNUSED}
+NEW_REFERENCE = "INSERT INTO post VALUES (2, 1, true)"
+CHANGED_REFERENCE = "UPDATE post SET is_public = true"
+POSTS = {"table": "post", "column": "note"}
+
+
+def delete_notes(db: sa.Connection, keys: list[str]) -> None:
+    db.execute(sa.text("DELETE FROM note WHERE id = ANY(:ids)"), {"ids": list(map(int, keys))})
+
+
+def divide(_db: sa.Connection, _before: object) -> Iterator[dict[str, str]]:
+    yield {"key": "all", "tenant": "acme"}
+
+
+PATHS: dict[str, dict[str, Any]] = {
+    "plain": {},
+    "archive": {"archive": "30d"},
+    "children": {"children": [POSTS]},
+    "set_null": {"children": [{**POSTS, "action": "set_null"}]},
+    "function": {"function": delete_notes},
+    "divide": {"divide": divide},
+}
+UPDATES: dict[str, dict[str, Any]] = {
+    "anonymise": {"anonymise": ["body"]},
+    "soft_delete": {"soft_delete": "deleted_at"},
+}
+OTHER_READERS: dict[str, dict[str, Any]] = {
+    "view": {"where": "id NOT IN (SELECT note FROM public_post)"},
+    "sql_function": {"where": "NOT is_used(id)"},
+    "age": {"where": None, "age": "(CASE WHEN NOT is_used(id) THEN at END)"},
+    "row_hold": {"where": None, "holds": {"where": "is_used(id)"}},
+}
+OPTIONS = PATHS | UPDATES | OTHER_READERS
+
+
+def create_posts(swept: Swept, action: str = "SET NULL") -> None:
+    swept.make()
+    add_notes(swept, 1, 2)
+    swept.do(SCHEMA.format(action=action))
+
+
+def race(swept: Swept, options: dict[str, Any], change: str) -> None:
+    """Run a batch while ``change`` starts to use note 1, and check that it removes only note 2."""
+    policy = {name: value for name, value in (NOTES | options).items() if value is not None}
+    with swept.app(notes=policy) as app, psycopg.connect(swept.url) as writer:
+        app.sweeps.run("notes")
+        target = app.cleanup_policies.target("notes")
+        rows = target.rows(app.sweeps.policy("notes"))
+        writer.execute(change)
+        with commit_when_awaited(writer), target.write_transaction(lock_ms=60_000) as db:
+            delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))
+            process_batch(db, rows, rows.policy, delivery, 1, 10, lambda: 7)
+        assert writer.execute("SELECT id FROM note WHERE body = 'text' AND deleted_at IS NULL").fetchall() == [(1,)]
+        assert writer.execute("SELECT note FROM public_post").fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize("path", OPTIONS)
+def test_row_that_gains_a_reference_under_its_lock_is_kept(swept_postgres: Swept, path: str) -> None:
+    create_posts(swept_postgres)
+    race(swept_postgres, OPTIONS[path], NEW_REFERENCE)
+
+
+@pytest.mark.parametrize(
+    ("path", "action"), [*((path, "SET NULL") for path in PATHS if path != "divide"), ("plain", "CASCADE")]
+)
+def test_row_is_kept_if_the_awaited_lock_is_on_a_referring_row(swept_postgres: Swept, path: str, action: str) -> None:
+    create_posts(swept_postgres, action)
+    race(swept_postgres, PATHS[path], CHANGED_REFERENCE)
+
+
+def test_only_sql_that_can_read_other_rows_gives_up_the_single_statement(swept_postgres: Swept) -> None:
+    create_posts(swept_postgres)
+    own_row = ["body IS NULL", "lower(body) IN ('select', 'table', 'is_used')", "at < now() -- it's old"]
+    other_rows = [
+        UNUSED,
+        "IS_USED(id) IS NULL",
+        'public."is_used" (id)',
+        "NOT @! id",
+        "EXISTS (TABLE post)",
+        "true -- it's\n AND is_used(id) AND body > ''",
+        "body > $$'$$ AND EXISTS (SELECT FROM post) AND body > ''",
+    ]
+    with swept_postgres.engine.connect() as db:
+        for where in (*own_row, *other_rows):
+            graph = Rows.reflect(db, build("notes", **NOTES | {"where": where})).graph
+            assert graph.single_statement == (where in own_row), where
+
+
+def test_check_names_the_grants_for_the_locks(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    create_posts(swept)
+    grants = "ALL ON ALL TABLES IN SCHEMA redrive_cleanup", "SELECT, DELETE ON note", "SELECT ON post"
+    with (
+        swept.app(notes=NOTES),
+        role_url(swept, *grants) as url,
+        Redrive(swept.ledger, cleanup={"notes": {**NOTES, "database": url}}) as app,
+    ):
+        hints = [str(finding.hint) for finding in app.sweeps.check() if finding.stops]
+        assert len(hints) == 2
+        swept.do(*hints)
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert swept.notes() == []
