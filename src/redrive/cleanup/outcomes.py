@@ -8,6 +8,7 @@ from typing import Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive, require_references
 from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.listing import build_status
@@ -79,12 +80,15 @@ class OutcomeTracker:
             stalled = None if is_complete else find_stalled_sweep(db, self._ledger(), policy, first_due_at)
         if stalled is not None:
             record_stall(self._ledger(), policy.name)
+        refusal = self._find_refusal(policy) if sweep is not None and sweep.open and sweep.problem else None
 
         def change(outcome: SweepOutcome, now: int) -> SweepOutcome | None:
             if outcome.due_at != due_at:  # another process has ended it, or has started a later sweep
                 return outcome if outcome.due_at or outcome.problem else None
             if is_complete:
                 return None
+            if sweep is not None and refusal is not None:
+                return outcome.with_problem(f"its sweep has stopped: {refusal}", now, sweep.id)
             if sweep is not None and (sweep.problem is not None or sweep.ended_at is not None):
                 may_recover = sweep.ended_at is None and sweep.cancelled_at is None and not sweep.awaits_confirmation
                 return outcome.with_problem(_summarize(sweep), now + (RETRY_GRACE_US if may_recover else 0), sweep.id)
@@ -96,6 +100,18 @@ class OutcomeTracker:
             )
 
         update_outcome(self._ledger(), policy.name, change)
+
+    def _find_refusal(self, policy: RetentionPolicy) -> str | None:
+        """Return the reason why batches are refused to protect an archive, which names no tenant."""
+        target = self._targets.for_policy(policy)
+        with suppress(ConfigError):  # the sweep's own problem stands
+            graph = target.rows(policy).graph
+            try:
+                with target.read_transaction() as db:
+                    require_references(db, graph)
+            except UnprotectedArchive as exc:
+                return exc.message
+        return None
 
     def _record_error(
         self, policy: RetentionPolicy, failure: str, error: Exception, *, keeps_problem: bool = False

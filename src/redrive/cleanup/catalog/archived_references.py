@@ -31,7 +31,7 @@ def with_archived_references(catalog: SchemaCatalog, graph: Graph) -> Graph:
         return graph
     if not catalog.has_table(ARCHIVE.name):
         return replace(graph, assumes_no_archive=True)
-    if not _can_search_archives(catalog, tables):
+    if not can_search_archives(catalog, tables):
         return graph
     return replace(graph, archives={table: read_archive(catalog, table) for table in tables})
 
@@ -76,7 +76,7 @@ def has_archived_referrer(
     return sa.case((has_parts, archive.any_row(referrer, values, matches)), else_=sa.false())
 
 
-def _can_search_archives(catalog: SchemaCatalog, tables: set[str]) -> bool:
+def can_search_archives(catalog: SchemaCatalog, tables: set[str]) -> bool:
     """Return whether the role can query the archive. Raises :class:`ConfigError` if it must, but cannot."""
     names = [table.name for table in (ARCHIVE_PART, ARCHIVE_ROW) if table.name in catalog.qualified_names]
     privileges = (sa.func.has_any_column_privilege(name, "SELECT") for name in names)

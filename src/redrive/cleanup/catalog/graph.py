@@ -144,6 +144,16 @@ class InheritedHold(NamedTuple):
         return f"{self.table}.{', '.join(self.columns)} inherits holds from {self.owner} ({self.holds})"
 
 
+class UnlinkedRead(NamedTuple):
+    """A table that the policy's ``where`` or ``age`` reads, without a known reference to protect its archived rows."""
+
+    option: str
+    table: str
+    names: tuple[str, ...]
+    """The names under which its rows can be archived."""
+    remedy: str
+
+
 @dataclass(frozen=True, slots=True)
 class Retention:
     """A policy of a child's own table. The child blocks its parent until it expires under its table's policies."""
@@ -288,6 +298,8 @@ class Graph:
     """Whether a child's holds are matched by another kind of tenant, such as a project within an organisation."""
     has_subqueries: bool = False
     """Whether the SQL that selects rows on PostgreSQL may read other rows, directly or through a function."""
+    unlinked_reads: tuple[UnlinkedRead, ...] = ()
+    """The tables that must have no archived rows while the policy deletes."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""

@@ -242,6 +242,10 @@ class SchemaCatalog:
         """Return the partitioned tables that contain this one."""
         return [parent for parent in sorted(self._partitioned) if self.canonical_name(table) in self.parts(parent)[1:]]
 
+    def whole_table(self, table: str) -> str:
+        """Return the outermost table of which ``table`` is a partition, or else its own canonical name."""
+        return max([self.canonical_name(table), *self.partition_of(table)], key=lambda name: len(self.parts(name)))
+
     def overlap(self, one: str, other: str) -> bool:
         """Return whether two names can reach the same rows."""
         return not set(self.parts(one)).isdisjoint(self.parts(other))

@@ -28,6 +28,7 @@ from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
 from redrive.cleanup.catalog.subqueries import has_subqueries
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
+from redrive.cleanup.catalog.unlinked_reads import with_unlinked_reads
 from redrive.cleanup.catalog.zone_dependence import zone_independent_sql
 from redrive.cleanup.database import identifiers
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
@@ -42,7 +43,8 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     cascades = read_cascades(db)
     catalog = SchemaCatalog(db)
     catalog.check_references(policy)
-    return with_archived_references(catalog, replace(build_graph(catalog, policy), cascades=cascades))
+    graph = replace(build_graph(catalog, policy), cascades=cascades)
+    return with_unlinked_reads(catalog, with_archived_references(catalog, graph))
 
 
 def build_graph(catalog: SchemaCatalog, policy: RetentionPolicy) -> Graph:

@@ -27,6 +27,7 @@ from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import polymorphic_problems
 from redrive.cleanup.checks.time_zones import zone_problems
+from redrive.cleanup.checks.undeclared_references import proposed_reference_problems, unlinked_read_problems
 from redrive.cleanup.database import times
 from redrive.cleanup.database.columns import (
     expression,
@@ -107,6 +108,8 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
         yield from missing_privileges
         return
     yield from replication.problems(db)
+    yield from unlinked_read_problems(catalog, rows)
+    yield from run_if_permitted(proposed_reference_problems, catalog, rows)
     refuse_lost_links(policy.name, lost_links(catalog, rows.graph))
     if links := describe_links(unrecorded_links(catalog, rows.graph)):
         yield (

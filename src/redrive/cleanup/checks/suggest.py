@@ -15,7 +15,8 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.links import nullable_columns
-from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.catalog.proposals import ReferenceProposals, declaration
+from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns
 from redrive.cleanup.checks.indexes import missing_indexes
 from redrive.cleanup.checks.polymorphic import polymorphic_references
@@ -89,6 +90,9 @@ class _Draft:
         required = catalog.not_null_columns(table) | set(catalog.primary_key(table))
         self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
         self._hold_tables = [name for name in tables if name != table and matching_names([split_name(name)[1]], HOLD)]
+        self._proposals = ReferenceProposals(catalog)
+        self._proposed_keys: dict[str, dict[ForeignKey, str]] = {}
+        """For each table that the draft can delete from, the proposed references to it and their declarations."""
         self._options: dict[str, Any] = {}
         self._lines: list[str] = []
 
@@ -113,10 +117,11 @@ class _Draft:
         if children := [*self._children(self._table), *self._polymorphic_children()]:
             self._add_comment(
                 "These tables refer to this one. Uncomment a line to delete its rows too or, with set_null, to keep "
-                "them and clear the reference. Until then, a foreign key "
+                "them and clear the reference. Until then, a foreign key or declared reference "
                 "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
             )
             self._lines += ["children = [", *(f"  # {_to_toml(child)}," for child in children), "]"]
+        self._suggest_references()
         self._list_consequences(name)
         return "\n".join([*self._lines, ""])
 
@@ -263,9 +268,10 @@ class _Draft:
     def _children(self, *path: str) -> Iterator[dict[str, Any]]:
         """Yield a ``children`` entry for each table whose foreign keys would block deleting rows from ``path[-1]``."""
         catalog, seen_keys = self._catalog, set()
-        for key in catalog.to(path[-1]) if len(path) <= _MAX_DEPTH else ():
-            table = self._partitioned_parent(key.table)
-            excluded = any(catalog.overlap(table, hold_table) for hold_table in self._hold_tables)
+        keys = self._keys_to(path[-1])
+        for key in keys if len(path) <= _MAX_DEPTH else ():
+            table = catalog.whole_table(key.table)
+            excluded = self._is_hold_table(table) or (not key.enforced and self._is_listed_above(table, path))
             if excluded or key.action.startswith("SET") or (table, key.columns) in seen_keys:
                 continue
             seen_keys.add((table, key.columns))
@@ -279,17 +285,51 @@ class _Draft:
             if nested or key.action != "CASCADE":
                 yield child | ({"children": nested} if nested else {})
 
+    def _keys_to(self, table: str) -> list[ForeignKey]:
+        """Return the known and the proposed references to a table, and note the proposed ones for the draft."""
+        if table not in self._proposed_keys:
+            self._proposed_keys[table] = {
+                ForeignKey(link.table, link.columns, table, link.referred, "NO ACTION", enforced=False): declaration(
+                    link
+                )
+                for link in self._proposals.to(table)
+                if not self._is_hold_table(link.table)
+            }
+        return [*self._catalog.to(table), *self._proposed_keys[table]]
+
+    def _is_listed_above(self, table: str, path: Sequence[str]) -> bool:
+        """Return whether a table is already a child higher up in ``path``, as most are of the tenants' table."""
+        return any(
+            key.table == table
+            and key.action in ("NO ACTION", "RESTRICT", "CASCADE")
+            and not nullable_columns(self._catalog, table, key.columns)
+            for ancestor in path[:-1]
+            for key in self._keys_to(ancestor)
+        )
+
+    def _is_hold_table(self, table: str) -> bool:
+        return any(self._catalog.overlap(table, hold_table) for hold_table in self._hold_tables)
+
+    def _suggest_references(self) -> None:
+        """Declare the proposed references to the table and to its possible children, so that none is left dangling."""
+        if lines := [line for keys in self._proposed_keys.values() for line in keys.values()]:
+            self._add_comment(
+                "These columns have no foreign key, but their names and types suggest a reference. If one is wrong, "
+                'delete its line and its children entry, and add it to not_references as "table.column".'
+            )
+            self._options["references"] = lines
+            self._lines += ["references = [", *(f"  {_to_toml(line)}," for line in lines), "]"]
+
     def _polymorphic_children(self) -> Iterator[dict[str, Any]]:
         """Yield a ``children`` entry for each polymorphic reference whose rows name the swept table."""
         for table in self._other_tables if len(self._key) == 1 else ():
             references = () if table in self._hold_tables else polymorphic_references(self._catalog, table, self._table)
             for column, type_column in references:
                 if not matching_names([column], *_TENANT_PATTERNS):
-                    yield {
-                        "table": table,
-                        "column": column,
-                        "where": f"{self._quote(type_column.name)} = '{type_column.value}'",
-                    }
+                    child = {"table": table, "column": column}
+                    where = f"{self._quote(type_column.name)} = '{type_column.value}'"
+                    nested = list(self._children(self._table, table))
+                    yield child | {"where": where} | ({"children": nested} if nested else {})
 
     def _list_consequences(self, name: str) -> None:
         """Resolve the draft as a sweep would, and list its assumed time zones, cascades and missing indexes."""
@@ -308,10 +348,6 @@ class _Draft:
         if indexes := dict.fromkeys(missing.fix for missing in missing_indexes(self._catalog, rows)):
             self._add_comment("Create these indexes before the first sweep:")
             self._lines += [f"#   {line}" for index in indexes for line in f"{index};".splitlines()]
-
-    def _partitioned_parent(self, table: str) -> str:
-        """Return the table that a partition belongs to, or the table itself."""
-        return next(iter(self._catalog.partition_of(table)), table)
 
     def _quote(self, name: str) -> str:
         return self._catalog.db.dialect.identifier_preparer.quote(name)

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive
 from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.deletion.batch import (
@@ -45,6 +46,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.sweep_outcomes import record_check
 from redrive.ledger.queries import timeline
 from redrive.worker.context import Context, LeaseLost
 
@@ -157,6 +159,8 @@ class Cleaner:
             raise Retry from None
         except ConfigError as exc:
             problem = exc.message
+            if isinstance(exc, UnprotectedArchive):
+                record_check(self._ledger(), policy.name, problem)
         except Undone:
             verb = "changed" if policy.anonymise else "deleted"
             problem = (

@@ -13,6 +13,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.archives.archive import Archiver, copy_statements
 from redrive.cleanup.catalog.graph import Node
 from redrive.cleanup.catalog.references import read_cascades
+from redrive.cleanup.catalog.unlinked_reads import require_references
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
 from redrive.cleanup.policies.policy import RetentionPolicy
@@ -95,11 +96,14 @@ def remove(
 
     With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
     Raises :class:`ConfigError` if the deletion may have cascaded along a foreign key that is newer than ``rows``,
-    and :class:`ChildrenChanged` if children keep arriving.
+    or may harm an archive, and :class:`ChildrenChanged` if children keep arriving.
     """
     if tables_for(policy) and not sweep:
         raise ValueError("a policy with archive or after_delete needs the sweep's ID")
+    # Before and after, because a restore can empty an archive meanwhile, and another sweep can fill it.
+    require_references(db, rows.graph)
     removed = _remove(db, rows, policy, scope, size, secret, sweep)
+    require_references(db, rows.graph)
     if removed.chosen and rows.graph.deleted_tables:  # the deletion's locks keep further keys from being added
         for table, _ in read_cascades(db, rows.graph.deleted_tables) - rows.graph.cascades:
             rows.outdated = True
@@ -129,6 +133,7 @@ def _remove(
             rows.row_locks.acquire(db, lock, rows.key_parameters(scope, keys))
         keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
     if policy.function is not None and keys:
+        require_references(db, rows.graph)  # a rollback would not undo the function's external effects
         with preserve_locks(db):
             policy.function(db, keys)
         if db.execute(*rows.expired_keys_query(scope, keys=keys)).first() is not None:

@@ -10,6 +10,20 @@ HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
 """The name of a column or table that stores legal holds."""
 HOLD_END: Final = r".*(until|till|through|(?<!susp)end|expir|releas|lift).*"
 """The name of a column that stores when a hold ends."""
+_PLURAL_ENDINGS: Final = {
+    "y": "ies",
+    "fe?": "ves",
+    "is": "es",
+    "um|on": "a",
+    "us": "i",
+    "ex|ix": "ices",
+    "z": "zzes",
+    "man": "men",
+    "ouse": "ice",
+    "person": "people",
+    "child": "children",
+}
+"""Singular endings and their irregular plurals."""
 
 
 def matching_names(names: Iterable[str], *patterns: str) -> list[str]:
@@ -27,3 +41,9 @@ def to_snake_case(name: str) -> str:
 def singular_stem(name: str) -> str:
     """Reduce a table or class name to a stem, so that ``BlogEntry`` and ``blog_entries`` are equal."""
     return re.sub(r"(ies|y|s?e?s|e)$", "", re.sub(r"[^a-z0-9]", "", name.lower()))
+
+
+def table_spellings(noun: str) -> set[str]:
+    """Return a singular noun in lower case and its possible plurals, such as ``person`` and ``people``."""
+    irregular = (re.sub(f"(?:{ending})$", plural, noun) for ending, plural in _PLURAL_ENDINGS.items())
+    return {noun, f"{noun}s", f"{noun}es", *irregular}
