@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+from tests.alerts.rig import survey_after
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.support.swept_support import Swept
 
@@ -180,3 +181,22 @@ def test_only_references_that_protect_the_archive_count_as_known(swept: Swept) -
         for options, expected in cases:
             graph = read_schema(db, build("contacts", **CONTACTS | options))
             assert [read.table for read in graph.unlinked_reads] == expected, options
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_alert_names_both_lines(swept: Swept) -> None:
+    clock, notices = Clock(), []
+    policies = {"conversations": CONVERSATIONS, "contacts": CONTACTS}
+    cleanup = {name: policy | {"database": swept.url} for name, policy in policies.items()}
+    with Redrive(swept.ledger, cleanup=cleanup, clock=clock, alerts="page") as app:
+        app.handler("page")(lambda context, notice: notices.append(notice["summary"]))
+        app.init()
+        app.sweeps.install()
+        run_sweep(app, "conversations")
+        app.enqueue("sweep", {"policy": "contacts"})
+        app.run(burst=True)
+        for _ in range(3):
+            survey_after(app, clock, "1m")
+        app.run(burst=True)
+    assert any(DECLARATION in summary and 'not_references = ["conversations"]' in summary for summary in notices)
