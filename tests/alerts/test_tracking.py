@@ -55,11 +55,9 @@ def test_incident_opens_once_it_has_persisted_and_resolves_once(timeline):
 
 
 def test_rows_that_always_remain_do_not_hide_a_new_problem_of_their_policy(timeline):
-    updates = []
-    for summary in ("blocked rows: 3", "blocked rows: 1,004", "awaits confirmation"):
-        incident = replace(blocker("notes", "rows_remain", "policy"), summary=summary)
-        updates.append([notice["update"] for notice in timeline.run(600, [incident])])
-    assert updates == [[0], [], [1]]
+    blocked = blocker("notes", "rows_remain", "policy")
+    grown, unconfirmed = replace(blocked, summary="blocked rows: 1,004"), replace(blocked, id="blk_unconfirmed")
+    assert [len(timeline.run(600, current)) for current in ([blocked], [grown], [grown, unconfirmed])] == [1, 0, 1]
 
 
 def test_brief_incidents_and_warnings_raise_nothing(timeline):

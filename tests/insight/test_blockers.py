@@ -135,7 +135,7 @@ def roll_back_a_declaration(world):
 @case("rows_remain", "incident", 0, None, None, clears=False)
 def refuse_a_scheduled_sweep(world):
     install_a_policy(world)
-    update_outcome(world.app.ledger, "notes", lambda _, now: SweepOutcome("notes", now).with_problem("refused", now))
+    update_outcome(world.app.ledger, "notes", lambda _, now: SweepOutcome("notes", now, None, "refused", now))
 
 
 @case("sweep_refused", "warning", 0, None, None, clears=False)

@@ -78,8 +78,6 @@ class Condition:
     alert_id: str | None = None
     has_returned: bool = False
     """Whether the condition began anew while its alert was still open."""
-    explanation: str = ""
-    """For remaining rows, a hash of the summary without its counts and dates."""
     victim: str = ""
     """The :func:`sole_victim` that the last notice about failing jobs or a surge named."""
     scopes: list[str] = field(default_factory=list)
@@ -104,6 +102,10 @@ class Condition:
     def rank(self) -> int:
         """The position in a notice: surges, then causes of failure, then other incidents."""
         return 0 if self.is_surge else 1 if self.key.startswith(_CAUSES) else 2
+
+    @property
+    def is_about_rows(self) -> bool:
+        return self.key.startswith(BlockerCode.ROWS_REMAIN)
 
     @property
     def is_always_found(self) -> bool:
@@ -137,13 +139,15 @@ class Condition:
         """Return whether this belongs to the alert of ``other``: it began with it, or the failing work has died."""
         if other.is_dead_work:
             return False
+        if other.is_about_rows and not set(self.examples).isdisjoint(other.examples):  # the sweep's own job
+            return True
         has_died = self.is_dead_work and not other.is_surge
         return (has_died or abs(self.since_at - other.since_at) <= SAME_START_US) and self.overlaps(other)
 
     def repeats(self, other: Condition) -> bool:
-        """Return whether this continues ``other`` without news. Deaths are news, and so is a surge of other work."""
+        """Return whether this continues ``other`` without news. Deaths, stuck rows and other work's surges are news."""
         is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
-        return not is_news and self.continues(other)
+        return not (is_news or self.is_about_rows) and self.continues(other)
 
     def renames(self, other: Condition) -> bool:
         """Return whether ``other`` is the same cause under the key of release 0.9.0, which included a line number."""

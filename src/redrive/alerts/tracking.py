@@ -105,9 +105,7 @@ class AlertTracker:
             elif condition.harm_found_at is not None:
                 condition.has_returned, condition.first_seen_at = True, now
                 condition.resolve_after_us = _damped(key, condition.resolve_after_us)
-            if key.startswith(BlockerCode.ROWS_REMAIN):
-                _observe_remaining_rows(condition, blockers)
-            elif condition.is_surge or key.startswith(BlockerCode.FAILING):
+            if condition.is_surge or key.startswith(BlockerCode.FAILING):
                 _observe_spread(condition, blockers, now)
             condition.first_seen_at = min(condition.first_seen_at, now)  # a clock repair can set ledger time back
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
@@ -305,11 +303,3 @@ def _observe_spread(condition: Condition, blockers: Sequence[WorkBlocker], now: 
     if condition.is_surge and now - condition.first_seen_at < SAME_START_US:
         condition.victim = sole_victim(blockers)
     condition.has_returned |= condition.victim not in ("", sole_victim(blockers))
-
-
-def _observe_remaining_rows(condition: Condition, blockers: Sequence[WorkBlocker]) -> None:
-    """Detect a new kind of problem. Otherwise, a few rows that always remain would hide that a policy has stopped."""
-    words = "".join(filter(str.isalpha, "".join(sorted(blocker.summary for blocker in blockers))))
-    explanation = hashlib.sha256(words.encode()).hexdigest()[:16]
-    condition.has_returned |= condition.alert_id is not None and explanation != condition.explanation
-    condition.explanation = explanation

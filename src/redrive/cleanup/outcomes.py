@@ -9,10 +9,17 @@ from typing import Final
 import sqlalchemy as sa
 
 from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive, require_references
-from redrive.cleanup.database.tables import SWEEP
+from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import NO_TENANT_HINT
 from redrive.cleanup.reports.listing import build_status
-from redrive.cleanup.reports.report import Standing, SweepView, latest_complete
+from redrive.cleanup.reports.report import (
+    Standing,
+    SweepView,
+    describe_failed_partition,
+    describe_failing_partition,
+    latest_complete,
+)
 from redrive.cleanup.reports.stalls import find_stalled_sweep
 from redrive.cleanup.runs.hung_partitions import record_stall
 from redrive.cleanup.selection.target import SweptDatabases, translate_errors
@@ -20,13 +27,16 @@ from redrive.cleanup.setup.readiness import Readiness
 from redrive.domain.units import MINUTE, SECOND
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, read_outcomes, update_outcome
+from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, SweepProblem, read_outcomes, update_outcome
 
 REVIEW_INTERVAL_US: Final = MINUTE
 RETRY_GRACE_US: Final = 2 * MINUTE
 """How long retries may fix an error before it is reported."""
 _STALL_GRACE_US: Final = 80 * SECOND
 """Long enough for the next review, and short enough for a notice within five minutes of the last progress."""
+_UNFINISHED: Final = "unfinished"
+_STOPPAGES: Final = ("", "unconfirmed", "cancelled", _UNFINISHED)
+"""The causes that keep a sweep from visiting its rows. The others are about rows that it has visited."""
 
 
 class OutcomeTracker:
@@ -37,8 +47,8 @@ class OutcomeTracker:
         self._readiness = Readiness(targets, ledger)
 
     @contextmanager
-    def starting(self, policy: RetentionPolicy, due_at: int) -> Iterator[None]:
-        """Expect a complete sweep for ``due_at``, and record an error of the block that starts it."""
+    def starting(self, policy: RetentionPolicy, due_at: int, delivery: str | None = None) -> Iterator[None]:
+        """Expect a complete sweep for ``due_at``, and record an error of the block, in which ``delivery`` starts it."""
 
         def expect(outcome: SweepOutcome, now: int) -> SweepOutcome:
             if outcome.due_at is None:
@@ -50,7 +60,7 @@ class OutcomeTracker:
         try:
             yield
         except Exception as exc:
-            self._record_error(policy, "could not start", exc)
+            self._record_error(policy, "could not start", exc, delivery)
             raise
 
     def review(self, policies: Iterable[RetentionPolicy], min_age_us: int = 0) -> None:
@@ -78,6 +88,9 @@ class OutcomeTracker:
             row = None if is_complete else db.execute(sweeps.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
             sweep = None if row is None else build_status(db, row, self._delivery_state)
             stalled = None if is_complete else find_stalled_sweep(db, self._ledger(), policy, first_due_at)
+            is_failing = sweep is not None and self._is_failing(db, sweep)
+            troubled = sweep.id if sweep is not None and is_failing else stalled
+            delivery = None if troubled is None else _first_unfinished_delivery(db, troubled)
         if stalled is not None:
             record_stall(self._ledger(), policy.name)
         refusal = self._find_refusal(policy) if sweep is not None and sweep.open and sweep.problem else None
@@ -87,17 +100,30 @@ class OutcomeTracker:
                 return outcome if outcome.due_at or outcome.problem else None
             if is_complete:
                 return None
-            if sweep is not None and refusal is not None:
-                return outcome.with_problem(f"its sweep has stopped: {refusal}", now, sweep.id)
-            if sweep is not None and (sweep.problem is not None or sweep.ended_at is not None):
+            problems, is_running = [], sweep is not None and sweep.admitted_at is not None
+            if stalled is not None and (sweep is None or sweep.ended_at is None):
+                summary = f"{stalled} has stopped making progress"
+                problems.append(SweepProblem(_UNFINISHED, summary, now + _STALL_GRACE_US, stalled, delivery))
+            if sweep is not None:
                 may_recover = sweep.ended_at is None and sweep.cancelled_at is None and not sweep.awaits_confirmation
-                return outcome.with_problem(_summarize(sweep), now + (RETRY_GRACE_US if may_recover else 0), sweep.id)
-            if stalled is not None:
-                return outcome.with_problem(f"{stalled} has stopped making progress", now + _STALL_GRACE_US, stalled)
-            is_running = sweep is not None and sweep.admitted_at is not None
-            return (
-                outcome._replace(problem=None, sweep=None) if is_running and not outcome.has_problem(now) else outcome
-            )
+                since_at = now + (RETRY_GRACE_US if may_recover else 0)
+                problems += [
+                    SweepProblem(cause, summary, since_at, sweep.id, delivery if cause == _UNFINISHED else None)
+                    for cause, summary in _list_causes(sweep, is_failing=is_failing)
+                ]
+            if sweep is not None and refusal is not None:  # the same incident as the next sweep's refusal to start
+                problems = [problem for problem in problems if problem.cause != _UNFINISHED]
+                problems.append(SweepProblem("", f"its sweep has stopped: {refusal}", now, sweep.id, delivery))
+            is_stopped = any(problem.cause in _STOPPAGES for problem in problems)
+            if sweep is not None and sweep.ended_at is not None and not is_stopped:
+                return outcome.with_problems(problems)._replace(first_due_at=sweep.due_at)
+            # Only a sweep that has visited all its rows shows that an earlier problem has ended.
+            earlier = [
+                problem
+                for problem in outcome.problems
+                if not (is_stopped and problem.cause in _STOPPAGES) and not (is_running and problem.since_at > now)
+            ]
+            return outcome.with_problems([*earlier, *problems])
 
         update_outcome(self._ledger(), policy.name, change)
 
@@ -113,8 +139,21 @@ class OutcomeTracker:
                 return exc.message
         return None
 
+    def _is_failing(self, db: sa.Connection, sweep: SweepView) -> bool:
+        if not sweep.open or sweep.problem is None or sweep.cancelled_at is not None:
+            return False
+        return bool(
+            describe_failing_partition(db, sweep.id) or describe_failed_partition(db, sweep.id, self._delivery_state)
+        )
+
     def _record_error(
-        self, policy: RetentionPolicy, failure: str, error: Exception, *, keeps_problem: bool = False
+        self,
+        policy: RetentionPolicy,
+        failure: str,
+        error: Exception,
+        delivery: str | None = None,
+        *,
+        keeps_problem: bool = False,
     ) -> None:
         # Other messages may contain tenants' names or rows.
         cause, grace_us = (
@@ -122,24 +161,40 @@ class OutcomeTracker:
         )
 
         def change(outcome: SweepOutcome, now: int) -> SweepOutcome:
-            if keeps_problem and outcome.problem is not None:
+            if keeps_problem and any(problem.cause in _STOPPAGES for problem in outcome.problems):
                 return outcome
-            return outcome.with_problem(f"its scheduled sweep {failure}: {cause}", now + grace_us)
+            problem = SweepProblem("", f"its scheduled sweep {failure}: {cause}", now + grace_us, delivery=delivery)
+            return outcome.with_problems([*outcome.problems, problem])
 
         update_outcome(self._ledger(), policy.name, change)
 
 
-def _summarize(sweep: SweepView) -> str:
-    """Describe an incomplete sweep by its counts. Its ``problem`` names tenants, which the ledger must not keep."""
-    counts = {
-        "unconfirmed tenants": len(sweep.unconfirmed_tenants),
-        "unfinished partitions": sweep.open + sweep.disabled + sweep.stopped,
-        "blocked rows": sweep.blocked,
-        "unreadable rows": sweep.unreadable,
-        "rows held without an open hold": sweep.held_without_hold,
-        "tenants with an invalid period": sweep.invalid_periods,
-    }
-    state = "is incomplete" if sweep.cancelled_at is None else "was cancelled"
-    details = ", ".join(f"{name}: {count:,}" for name, count in counts.items() if count)
-    summary = f"{sweep.id} {'awaits confirmation' if sweep.awaits_confirmation else state}"
-    return f"{summary} ({details})" if details else summary
+def _first_unfinished_delivery(db: sa.Connection, sweep: str) -> str | None:
+    columns = PARTITION.c
+    unfinished = sa.select(columns.delivery).where(columns.sweep == sweep, columns.result.is_(None))
+    delivery: str | None = db.scalar(unfinished.order_by(columns.problem.is_(None), columns.number).limit(1))
+    return delivery
+
+
+def _list_causes(sweep: SweepView, *, is_failing: bool) -> Iterator[tuple[str, str]]:
+    """Yield each cause of an incomplete sweep with a summary. Its ``problem`` names tenants, unlike the ledger."""
+    if sweep.cancelled_at is not None:
+        yield "cancelled", f"{sweep.id} was cancelled"
+    elif sweep.awaits_confirmation or sweep.unconfirmed_tenants:
+        tenants = f" (unconfirmed tenants: {len(sweep.unconfirmed_tenants):,})" if sweep.unconfirmed_tenants else ""
+        yield "unconfirmed", f"{sweep.id} awaits confirmation{tenants}"
+    elif sweep.disabled or sweep.stopped:
+        is_failing = True
+    if is_failing:
+        count = sweep.open + sweep.disabled + sweep.stopped
+        yield _UNFINISHED, f"{sweep.id} is incomplete (unfinished partitions: {count:,})"
+    for table, count in sweep.stuck_by.items():
+        yield f"blocked by {table}", f"{sweep.id} is incomplete (rows blocked by {table}: {count:,})"
+    for cause, label, count, advice in (
+        ("without tenant", "rows without a tenant", sweep.without_tenant, f"; {NO_TENANT_HINT}"),
+        ("unreadable", "unreadable rows", sweep.unreadable, ""),
+        ("held without hold", "rows held without an open hold", sweep.held_without_hold, ""),
+        ("invalid period", "tenants with an invalid period", sweep.invalid_periods, ""),
+    ):
+        if count:
+            yield cause, f"{sweep.id} is incomplete ({label}: {count:,}){advice}"

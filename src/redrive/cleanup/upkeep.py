@@ -20,6 +20,7 @@ from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pau
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.tenant_kinds import ambiguous_names, separate_tenant
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
+from redrive.cleanup.deletion.orphans import OrphanWatch
 from redrive.cleanup.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.overdue import find_overdue
@@ -50,13 +51,14 @@ class SweepMaintenance:
         ledger: Callable[[], Ledger],
         scheduled_policies: Callable[[], Mapping[str, str]],
         outcomes: OutcomeTracker,
+        orphans: OrphanWatch,
     ) -> None:
         """``scheduled_policies`` returns the policy of each sweep schedule, by the schedule's name."""
         self._scheduled_policies = scheduled_policies
         self._known, self._queue, self._ledger = known, queue, ledger
         self.late_jobs = LateJobs(known, queue, ledger)
         self._readiness = Readiness(known.targets, ledger)
-        self._outcomes = outcomes
+        self._outcomes, self._orphans = outcomes, orphans
         self.progressed: set[str] = set()
         """The policies whose partitions this process has worked on since the last run. It may be about to exit."""
         self._warned_at: dict[tuple[str, str], float] = {}
@@ -66,6 +68,7 @@ class SweepMaintenance:
 
         Policies take turns, and an error in one is logged without stopping the others.
         """
+        self._orphans.count(self._ledger().estimate())
         self._known.remember(filter(tables_for, self._known.configured.values()))
         for policy in self._known.configured.values():
             if policy.name in self.progressed:

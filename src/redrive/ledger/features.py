@@ -72,6 +72,10 @@ TENANT_CEILINGS: Final = Feature(
     "tenant_ceilings", "0.10.0.dev1", "limits named * or for one tenant's use of a handler", True, table=""
 )
 """Earlier workers ignore these limits on SQLite, and delete the configured ones that their own file lacks."""
+ARCHIVES_WITHOUT_TENANT: Final = Feature(
+    "archives_without_tenant", "0.10.0.dev1", "archives of rows without a tenant", True, table=""
+)
+"""Earlier workers erase those rows although a legal hold of their former tenant protects them."""
 
 FEATURES: Final = (
     Feature(
@@ -131,6 +135,7 @@ FEATURES: Final = (
     SCHEMA_DRAFTS,
     REPORTED_OUTCOMES,
     TENANT_CEILINGS,
+    ARCHIVES_WITHOUT_TENANT,
 )  # fmt: skip
 
 

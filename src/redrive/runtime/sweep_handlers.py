@@ -80,7 +80,9 @@ class CleanupPolicies(ReportsWrongTypes):
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
         self._outcomes = OutcomeTracker(self._targets, lambda: app.ledger, self._partition_state)
-        maintenance = SweepMaintenance(self.known, jobs, lambda: app.ledger, self._scheduled_policies, self._outcomes)
+        maintenance = SweepMaintenance(
+            self.known, jobs, lambda: app.ledger, self._scheduled_policies, self._outcomes, self.sweeps.cleaner.orphans
+        )
         self._progressed = maintenance.progressed
         self._partitions = RunningPartitions(lambda: app.ledger)
         self.late_jobs = maintenance.late_jobs
@@ -173,7 +175,7 @@ class CleanupPolicies(ReportsWrongTypes):
         policy, now = self._policies[payload["policy"]], self._app.ledger.estimate()
         due = None if payload.get("due") is None else datetime.fromisoformat(payload["due"])
         due_at = now if due is None else min(now, utc_us(due))
-        with self._outcomes.starting(policy, due_at // SECOND * SECOND):
+        with self._outcomes.starting(policy, due_at // SECOND * SECOND, context.delivery_id):
             view = self.sweeps.run(policy.name, due)
         forecast = self.sweeps.forecast(view.policy)
         if forecast.too_long:

@@ -28,7 +28,7 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, split_name
 from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.policies.policy import AfterDelete, RowHold
-from redrive.cleanup.policies.scope import Scope
+from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
 from redrive.errors import ConfigError
 
@@ -56,8 +56,8 @@ class ExpiringBatch:
         self._graph = resolved.rows.graph
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
         tenant = resolved.rows.conditions.tenant
-        if not isinstance(tenant.type, sa.String) and not self._converts(tenant):
-            self._parameters["1tenant"] = None  # the tenant's new ID is unknown, so every tenant's holds apply
+        if header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant)):
+            self._parameters["1tenant"] = None  # the tenant or its new ID is unknown, so every tenant's holds apply
         self._relations = [
             self._relation(part, node, renames)
             for part, nodes in zip(stored.parts, resolved.nodes, strict=True)

@@ -163,6 +163,17 @@ class Retention:
     """Set if the policy has per-tenant periods and the row's tenant may differ from the batch's tenant."""
 
 
+class Release(NamedTuple):
+    """A policy that deletes the rows of a referring table, which ``path`` leads to from the policy's own ``table``."""
+
+    policy: RetentionPolicy
+    table: str
+    path: tuple[TableLink, ...]
+    tenant: TenantPath | None
+    is_mutual: bool
+    """Whether that policy's rows can in turn be blocked by the swept rows."""
+
+
 @dataclass(eq=False, slots=True)
 class Reference:
     """A link whose rows prevent the deletion of the row that they refer to."""
@@ -300,10 +311,15 @@ class Graph:
     """Whether the SQL that selects rows on PostgreSQL may read other rows, directly or through a function."""
     unlinked_reads: tuple[UnlinkedRead, ...] = ()
     """The tables that must have no archived rows while the policy deletes."""
+    releases: Mapping[str, list[Release]] = field(default_factory=dict)
+    """The policies that delete the rows whose references block a deletion, by those rows' table."""
+    may_lack_tenant: bool = False
+    """Whether the schema allows a swept row to have no tenant."""
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""
-        return sorted(set(self.key) - not_null_columns - {self.policy.tenant, self.policy.age})
+        tenant = None if self.policy.sweeps_without_tenant else self.policy.tenant
+        return sorted(set(self.key) - not_null_columns - {tenant, self.policy.age})
 
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""
@@ -459,6 +475,8 @@ class Graph:
                     guards.append(
                         self._guard_for(protection.holds.table, None if any_tenant else protection.holds.tenant)
                     )
+                    if self.policy.sweeps_without_tenant:  # every tenant's holds apply to those rows
+                        guards.append(self._guard_for(protection.holds.table, None))
             for rule in node.retentions if node.path else [Retention(self.policy, None)]:
                 if periods := rule.policy.periods:
                     guard = self._guard_for(periods.table, None if rule.tenant else periods.column)

@@ -26,6 +26,7 @@ from redrive.cleanup.catalog.graph import (
 from redrive.cleanup.catalog.links import declared_path, is_other_kind_of_tenant, set_null_link, tenant_path
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
+from redrive.cleanup.catalog.releases import with_releases
 from redrive.cleanup.catalog.subqueries import has_subqueries
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
 from redrive.cleanup.catalog.unlinked_reads import with_unlinked_reads
@@ -43,7 +44,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     cascades = read_cascades(db)
     catalog = SchemaCatalog(db)
     catalog.check_references(policy)
-    graph = replace(build_graph(catalog, policy), cascades=cascades)
+    graph = with_releases(catalog, replace(build_graph(catalog, policy), cascades=cascades))
     return with_unlinked_reads(catalog, with_archived_references(catalog, graph))
 
 
@@ -193,6 +194,7 @@ class _Builder:
             graph,
             altered_tables=tuple(self._altered_tables),
             has_own_child_tenants=self._has_own_child_tenants,
+            may_lack_tenant=self._may_lack_tenant(root.table),
             server_zones=catalog.server_zones,
             hold_timezones={
                 holds: tuple(sorted(zones, key=str)) for holds, zones in self._hold_timezones.items() if any(zones)
@@ -202,6 +204,17 @@ class _Builder:
         )
         graph = replace(graph, has_subqueries=has_subqueries(catalog.db, graph))
         return replace(graph, zone_independent_sql=zone_independent_sql(catalog.db, graph))
+
+    def _may_lack_tenant(self, table: str) -> bool:
+        """Return whether a column on the way to the tenant can be NULL, or can refer to a missing row."""
+        if (path := self._tenant) is None:
+            return False
+        columns = [(link.table, name) for link in path.links for name in link.columns]
+        columns.append((path.links[-1].parent if path.links else table, path.column))
+        # SQLite enforces foreign keys only on the connections that ask for it.
+        keys = (key for link in path.links for key in self._catalog.of(link.table) if key.columns == link.columns)
+        is_enforced = all(key.enforced and self._catalog.is_postgres for key in keys)
+        return not (is_enforced and all(name in self._catalog.not_null_columns(owner) for owner, name in columns))
 
     def protecting_tables(self) -> list[str]:
         """Return the tables that the policy changes, and those that own their rows."""

@@ -38,7 +38,7 @@ from redrive.cleanup.database.columns import (
     table_clause,
 )
 from redrive.cleanup.database.guard import PeriodGuard, delays_every_update
-from redrive.cleanup.database.tables import check_installed, hold_version, statement
+from redrive.cleanup.database.tables import check_installed, hold_version, own_time, statement
 from redrive.cleanup.legal_holds.hold_sources import (
     RECORD_LINKS_HINT,
     describe_links,
@@ -47,6 +47,7 @@ from redrive.cleanup.legal_holds.hold_sources import (
     unrecorded_links,
 )
 from redrive.cleanup.policies.policy import UNITS, RetentionPolicy, last_name
+from redrive.cleanup.policies.scope import NO_TENANT_HINT
 from redrive.cleanup.selection.impact import short_period
 from redrive.cleanup.selection.rows import Rows
 from redrive.domain.units import DAY
@@ -122,6 +123,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     yield from run_if_permitted(index_problems, catalog, rows)
     yield from _guard_problems(db, rows.graph)
     yield from zone_problems(rows.graph)
+    yield from _rows_without_tenant(db, rows) if read_only else ()  # otherwise a scan would block SQLite's writers
     for check in (
         _longer_period_problems,
         _column_problems,
@@ -314,10 +316,20 @@ def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator
             )
 
 
+def _rows_without_tenant(db: Connection, rows: Rows) -> Iterator[Problem]:
+    if not rows.graph.may_lack_tenant or rows.policy.without_tenant is not None:
+        return
+    if count := rows.count_without_tenant(db, own_time(db) - rows.policy.keep_us):
+        yield False, f"expired rows of {rows.policy.table} that have no tenant, and so stay: {count:,}", NO_TENANT_HINT
+
+
 def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
-        if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
+        if (
+            column["name"] in (None if policy.sweeps_without_tenant else policy.tenant, policy.age)
+            and column["nullable"]
+        ):
             yield consequence(f"rows without {policy.table}.{column['name']} never expire")
 
 

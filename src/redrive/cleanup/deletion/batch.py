@@ -19,12 +19,14 @@ from redrive.cleanup.database.columns import expression
 from redrive.cleanup.database.compilation import precompile
 from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
+from redrive.cleanup.deletion.orphans import ParentKeys
 from redrive.cleanup.deletion.rejections import RejectedRows
 from redrive.cleanup.deletion.removal import RemovedRows, removal_statements, remove
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.selection.rows import Rows, scope_shape
+from redrive.cleanup.selection.stuck_rows import count_stuck, stuck_count_statements
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -39,6 +41,10 @@ UNCONFIRMED: Final = "not swept without confirmation"
 TENANT_ERASED: Final = "the tenant was erased"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
+WAITING: Final = sa.func.coalesce(PARTITION.c.bounds["waiting"].as_integer(), 0)
+"""The blocked rows that time will release. The others are stuck."""
+WITHOUT_TENANT: Final = sa.func.coalesce(PARTITION.c.bounds["without_tenant"].as_integer(), 0)
+"""The expired rows that a sweep leaves because they have no tenant."""
 HELD_WITHOUT_HOLD: Final = sa.func.coalesce(PARTITION.c.bounds["held_without_hold"].as_integer(), 0)
 """The held rows of a finished partition that no open hold protects."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
@@ -107,6 +113,8 @@ class BatchResult:
     """Set if the partition cannot continue because the database rejects its remaining rows. Describes them."""
     wait_reason: str | None = None
     """Why the partition is left to another worker. Set together with ``wait_us``."""
+    parents: ParentKeys | None = None
+    """The values by which late rows could refer to the deleted ones."""
 
 
 def process_batch(
@@ -175,6 +183,7 @@ def process_batch(
             result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
             changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
+            bounds |= _classify_blocked(db, rows, scope, remaining)
             if remaining.held and (unprotected := rows.count_held_without_hold(db, scope, remaining.held)):
                 bounds["held_without_hold"] = unprotected
                 changes["problem"] = changes["problem"] or f"{unprotected:,} held without an open hold"
@@ -186,9 +195,8 @@ def process_batch(
         changes["bounds"] = bounds
     changes["took_us"] = (partition.took_us or 0) + clock() - now
     db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
-    return BatchResult(
-        removal.deleted, result, removal.chosen, again=pass_ended and result is None, rejected=rejection_message
-    )
+    again, parents = pass_ended and result is None, removal.parents if removal.deleted else None
+    return BatchResult(removal.deleted, result, removal.chosen, again, rejected=rejection_message, parents=parents)
 
 
 def compile_batch(db: Connection, rows: Rows, delivery: str) -> None:
@@ -201,7 +209,8 @@ def compile_batch(db: Connection, rows: Rows, delivery: str) -> None:
     scope, unvisited = (replace(scope, as_of=0) for scope in pending)  # a batch always sets this bound
     cache_key = (compile_batch, scope_shape(scope), scope_shape(unvisited))
     if cache_key not in rows.built:
-        precompile(db, [*removal_statements(db, rows, unvisited), *rows.closing_counts(scope)])
+        counts = [*rows.closing_counts(scope), *stuck_count_statements(rows, scope)]
+        precompile(db, [*removal_statements(db, rows, unvisited), *counts])
         rows.built[cache_key] = True
 
 
@@ -308,6 +317,14 @@ def _with_blocked_counts(bounds: dict[str, Any], remaining: ExpiredRowCounts) ->
         return bounds, None
     problem = ", ".join(f"{count:,} blocked by {table}" for table, count in remaining.blocked_by.items())
     return {**bounds, "blocked": remaining.blocked, "blocked_by": remaining.blocked_by}, problem or None
+
+
+def _classify_blocked(db: Connection, rows: Rows, scope: Scope, remaining: ExpiredRowCounts) -> dict[str, Any]:
+    """Return the entries of a partition's ``bounds`` that divide its blocked rows into waiting and stuck ones."""
+    if not remaining.blocked:
+        return {}
+    stuck_by = count_stuck(db, rows, [scope], remaining)
+    return {"stuck_by": stuck_by, "waiting": max(0, remaining.blocked - sum(stuck_by.values()))}
 
 
 def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details: dict[str, Any]) -> dict[str, Any]:

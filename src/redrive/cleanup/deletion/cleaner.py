@@ -28,6 +28,7 @@ from redrive.cleanup.deletion.batch import (
 from redrive.cleanup.deletion.batch_rate import BatchPacer
 from redrive.cleanup.deletion.batch_size import FixedCost
 from redrive.cleanup.deletion.health import find_health_problem
+from redrive.cleanup.deletion.orphans import OrphanWatch
 from redrive.cleanup.deletion.rejections import Bisection, describe_rejection, find_rejection
 from redrive.cleanup.deletion.removal import NotDone
 from redrive.cleanup.deletion.row_rate import Allowance, batch_limit
@@ -143,6 +144,7 @@ class Cleaner:
         """By policy name, the (sweep, policy version) last checked for a lengthened retention period."""
         self._next_health_check_at: dict[str, float] = {}
         self._warned_policies: set[str] = set()
+        self.orphans = OrphanWatch()
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
         """Process one partition to completion. Blocks."""
@@ -328,6 +330,8 @@ class Cleaner:
                 time.sleep(0.1 * attempt)
             else:
                 self._resize(policy, batch.chosen, elapsed_s, is_full=batch.chosen == usual_size)
+                if batch.parents:
+                    self.orphans.add(target, rows.graph, delivery, batch.parents, clock())
                 return batch
         raise AssertionError("the last try raises")
 

@@ -16,6 +16,7 @@ from redrive.cleanup.catalog.references import read_cascades
 from redrive.cleanup.catalog.unlinked_reads import require_references
 from redrive.cleanup.database.archive_tables import are_installed, tables_for
 from redrive.cleanup.database.tables import preserve_locks
+from redrive.cleanup.deletion.orphans import ParentKeys, parent_key_statements, read_parent_keys
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
 from redrive.cleanup.selection.locks import ChildrenChanged, LateRows
@@ -44,6 +45,8 @@ class RemovedRows(NamedTuple):
     """The number of descendant rows deleted."""
     due: int | None = None
     """The number of expired rows before the batch, including held ones, if known."""
+    parents: ParentKeys | None = None
+    """The values by which late rows could refer to the removed ones."""
 
 
 def first_statement(
@@ -72,6 +75,7 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
         yield rows.removable_keys_query(scope, keys=[])
     if rows.policy.function is not None:
         return
+    yield from parent_key_statements(rows, scope)
     copying = copy_statements(db, rows) if tables_for(rows.policy) else None
     if copying is not None:
         copying.refresh_columns(db)
@@ -132,6 +136,7 @@ def _remove(
         for lock in rows.row_locks.initial:
             rows.row_locks.acquire(db, lock, rows.key_parameters(scope, keys))
         keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
+    parents = read_parent_keys(db, rows, scope, keys) if keys else None
     if policy.function is not None and keys:
         require_references(db, rows.graph)  # a rollback would not undo the function's external effects
         with preserve_locks(db):
@@ -147,7 +152,8 @@ def _remove(
                 _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
             )  # by one of the application's triggers
             keys = [key for key in keys if key not in reverted_keys]
-    return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), child_count)
+    digest = keyed_digest(secret, keys)
+    return RemovedRows(len(positions), list(positions[-1]), len(keys), digest, child_count, parents=parents)
 
 
 def _remove_in_one_statement(db: Connection, query: Asked, scope: Scope, archiver: Archiver | None) -> RemovedRows:

@@ -208,13 +208,16 @@ class Conditions:
         is_selected = or_(*(self._is_selected(retention.policy, row, "AND") for retention in node.retentions))
         tests = [] if node.is_in_parent_table else [is_not_true(is_selected)]
         for retention in node.retentions:
-            policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
-            cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
-            expired = and_(
-                is_at_or_after(age, policy.unit, EARLIEST), self._graph.is_older(policy, node.table, row, cutoff)
-            )
+            policy = retention.policy
+            expired = self._has_expired(policy, node.table, row, retention.tenant)
             tests.append(and_(func.coalesce(self._is_selected(policy, row, "OR"), sa.false()), is_not_true(expired)))
         return or_(*tests)
+
+    def _has_expired(self, policy: RetentionPolicy, table: str, row: FromClause, tenant: TenantPath | None) -> Test:
+        """Test whether a row has a valid age, and has outlived the period that a policy gives its tenant."""
+        cutoff = self.cutoff(policy.periods, self.tenant_of(row, tenant), AS_OF - _bigint(policy.keep_us))
+        has_time = is_at_or_after(self._graph.age(policy, table, row), policy.unit, EARLIEST)
+        return and_(has_time, self._graph.is_older(policy, table, row, cutoff))
 
     def _is_selected(self, policy: RetentionPolicy, row: FromClause, joiner: Literal["AND", "OR"]) -> Test:
         """Test whether a row matches a policy's ``where`` in all (AND) or any (OR) of the zones of its times."""
@@ -230,11 +233,15 @@ class Conditions:
             for number, (node, where) in enumerate(child_filters.items())
         }
         referrer = sa.select(table, *labels.values()).subquery() if labels else table.alias()
-        survival_tests = []
+        survival_tests = list(self._survival_tests(reference, referrer))
         for node in reference.unless:
             matches = referrer.c[labels[node].name] if node in labels else sa.true()
             survival_tests.append(is_not_true(and_(matches, self._descends_from_root(node, referrer))))
         return any_row(referrer, join_condition(reference.link, referrer, row), *survival_tests)
+
+    def _survival_tests(self, reference: Reference, referrer: FromClause) -> Iterator[Test]:
+        """Yield the tests that other deletions leave a referring row. A batch counts on none."""
+        return iter(())
 
     def not_held_conditions(self, node: Node, row: FromClause) -> Iterator[Test]:
         """Yield the tests that a row is not held by its own columns."""

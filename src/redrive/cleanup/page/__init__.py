@@ -59,7 +59,7 @@ def report(
             dead_tenants.append(tenant)
         urgency = (
             len(_STATES_BY_URGENCY) - _STATES_BY_URGENCY.index(tenant.state)
-            if tenant.state in _STATES_BY_URGENCY
+            if tenant.state in _STATES_BY_URGENCY and not tenant.is_only_waiting
             else 0
         )
         (heapq.heappush if len(top_tenants) < MAX_TENANTS_SHOWN else heapq.heappushpop)(
@@ -159,6 +159,7 @@ def _detail_rows(
     yield "Policy", f"{rule}, version <code>{view.policy_version}</code>"
     yield "Duration", "not finished" if view.duration_us is None else format_span(view.duration_us)
     yield "Cutoff", f"<time>{_format_time(view.cutoff_at)}</time>, set when the sweep began"
+    yield from ((outcome.capitalize(), escape(text)) for outcome, text in view.describe_remainder().items())
     if view.archive is not None:
         yield "Archive", escape("; ".join(view.archive.describe()))
     if policy is not None:
@@ -172,6 +173,8 @@ def _detail_rows(
 
 def _render_row(tenant: TenantView) -> str:
     colour, icon, label = _STATES.get(tenant.state, ("off", "wait", tenant.state))
+    if tenant.is_only_waiting:
+        colour, icon, label = "off", "wait", "complete: rows waiting"
     counts = (*((name, getattr(tenant, name)) for name in _COUNT_FIELDS), ("hold version", tenant.hold_version))
     cells = "".join(
         f'<td role="cell" class="n" data-of="{name}">{count:,}</td>'

@@ -130,6 +130,12 @@ def _check_combination(policy: RetentionPolicy) -> None:
         raise InvalidInput("archive must be at least one hour", param="archive", hint='for example, archive = "30d"')
     if policy.history_us is not None and policy.history_us < DAY:
         raise InvalidInput("history must be at least one day", param="history", hint='for example, history = "1y"')
+    if policy.sweeps_without_tenant and policy.divide is not None:
+        hint = 'remove divide, or set without_tenant = "ignore"'
+        raise InvalidInput('without_tenant = "sweep" cannot be combined with divide', param="without_tenant", hint=hint)
+    if policy.tenant is None and policy.without_tenant is not None:
+        hint = "remove without_tenant: the policy already covers every row"
+        raise InvalidInput("tenant = false cannot be combined with without_tenant", param="without_tenant", hint=hint)
     if policy.tenant is None:
         sources = (*policy.all_holds, *_child_holds(policy.children))
         if policy.tenants is not None or any(isinstance(source, Holds) and source.tenant for source in sources):
@@ -442,6 +448,11 @@ OPTIONS: Final = options_of(
     tenants=Option(
         _read_tenants,
         "Your [tenants table](../sweeps/running.md#tenants), optionally with a retention period per tenant.",
+    ),
+    without_tenant=Option(
+        one_of(("sweep", "ignore")),
+        "``sweep`` or ``ignore`` expired [rows without a tenant](sweeps.md#rows-without-a-tenant).",
+        default_text="they stay, and are reported as stuck",
     ),
     health=Option(
         _read_health,

@@ -261,6 +261,13 @@ class RetentionPolicy:
     """References without a foreign key. They apply to every policy of the database."""
     not_references: tuple[str, ...] = ()
     """Columns that only look like references, as ``table.column``, and tables that ``where`` only reads."""
+    without_tenant: str | None = None
+    """``sweep`` or ``ignore``, for expired rows without a tenant. None keeps them and reports them as stuck."""
+
+    @property
+    def sweeps_without_tenant(self) -> bool:
+        """Whether sweeps also remove the rows that have no tenant."""
+        return self.without_tenant == "sweep"
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -335,6 +342,7 @@ class RetentionPolicy:
         parts += sorted(f"also {source.tenant} {format_terms(source.holds)}" for source in self.others)
         if self.where is not None:
             parts += ["where", _escaped(self.where)]
+        parts += ["without_tenant"] if self.sweeps_without_tenant else []
         if self.delete_unexpired:
             parts += ["delete_unexpired", *sorted(self.delete_unexpired)]
         parts += sorted(_set_null_terms(self))  # a worker with another policy might delete those rows
@@ -431,7 +439,7 @@ _UNVERSIONED: Final = frozenset(
     | {"not_references"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
-    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
+    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers", "without_tenant"}
     | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever", "references", "not_references"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
@@ -455,6 +463,8 @@ def _compute_version(policy: RetentionPolicy) -> str:
     hashed_fields["function"] = (
         None if policy.function is None else getattr(policy.function, "__qualname__", "function")
     )
+    if not policy.sweeps_without_tenant:  # ignoring those rows changes only reports
+        hashed_fields.pop("without_tenant", None)
     if policy.periods is not None:
         hashed_fields["tenants"] = fields["tenants"]
     blank_policy = to_dict(RetentionPolicy("", "", "", "", 0, None))

@@ -16,6 +16,9 @@ Place = Sequence[Value]
 """A position in the deletion order: a row's age, followed by its key columns."""
 ALL_ROWS: Final = "all"
 """The name of the only tenant of a policy with ``tenant = false``."""
+NO_TENANT: Final = "redrive.no-tenant"
+"""The name under which reports, jobs and archives list the rows that lack a tenant."""
+NO_TENANT_HINT: Final = 'set without_tenant = "sweep" in the policy to delete them, or "ignore" to keep them'
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import json
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -21,12 +23,17 @@ from redrive.cleanup.deletion.batch import (
     FAILING,
     HELD_WITHOUT_HOLD,
     RESUMABLE,
+    WAITING,
+    WITHOUT_TENANT,
     PartitionResult,
     chain_digest,
 )
 from redrive.cleanup.policies.omissions import OMITS, SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import NO_TENANT_HINT
 from redrive.cleanup.selection.rows import Rows, Scope
+from redrive.cleanup.selection.stuck_rows import count_stuck
+from redrive.domain.text import plural
 from redrive.errors import NotFound
 from redrive.ledger.records import Record
 from redrive.process.shared_objects import create_dicts
@@ -53,6 +60,9 @@ _UNFINISHED: Final = (None, *RESUMABLE)
 """Results of partitions that may have left deletable rows. None means that the partition has not ended."""
 _HAS_INVALID_PERIOD: Final = sa.cast(PARTITION.c.bounds["cutoff_at"].as_string(), sa.BigInteger()) == INVALID_CUTOFF
 _IS_STOPPED: Final = sa.and_(PARTITION.c.result == PartitionResult.CANCELLED, ~ENDED_BY_ERASURE)
+_ORPHANS: Final = PARTITION.c.bounds["orphans"].as_string()
+_STUCK_BY: Final = sa.func.coalesce(*(PARTITION.c.bounds[name].as_string() for name in ("stuck_by", "blocked_by")))
+"""Releases up to 0.9.0 store only the blocked rows, which then all count as stuck."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,18 +114,42 @@ class SweepView(Record):
     """Number of rows that never expire because their age cannot be read."""
     held_without_hold: int = 0
     """Number of held rows that only another tenant's row, or a released hold's foreign key, keeps."""
+    waiting: int = 0
+    """The ``blocked`` rows that an archive or a younger row will release in time. They need no operator."""
+    stuck: int = 0
+    """Rows that need an operator: ``stuck_by``, ``without_tenant``, ``held_without_hold`` and ``unreadable``."""
+    stuck_by: dict[str, int] = field(default_factory=dict, hash=False)
+    """The ``blocked`` rows that time will not release, by the table that blocks them."""
+    without_tenant: int = 0
+    """Expired rows that stay because they have no tenant, and the policy neither sweeps nor ignores them."""
+    orphans: dict[str, int] = field(default_factory=dict, hash=False)
+    """Rows that were added under deleted rows within about a minute of the deletion, by table."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the sweep finished all its partitions and left no stuck rows. Rows may be held or waiting."""
+        skipped = self.disabled or self.stopped or self.invalid_periods or self.unconfirmed_tenants
+        return self.ended_at is not None and self.cancelled_at is None and not (skipped or self.stuck)
 
     @property
     def is_whole(self) -> bool:
         """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
-        skipped = self.disabled or self.stopped or self.invalid_periods or self.unconfirmed_tenants
-        rows_remain = self.blocked or self.unreadable or self.held_without_hold
-        return self.ended_at is not None and self.cancelled_at is None and not (skipped or rows_remain)
+        return self.is_complete and not (self.blocked or self.unreadable or self.held_without_hold)
 
     @property
     def open(self) -> int:
         """The number of unfinished partitions."""
         return self.partitions - self.done
+
+    def describe_remainder(self) -> dict[str, str]:
+        """Describe the waiting rows, the stuck rows and the orphans, under those names, if there are any."""
+        orphans = ", ".join(f"{plural(count, 'row')} of {table}" for table, count in self.orphans.items())
+        descriptions = {
+            "waiting": self.waiting and f"{plural(self.waiting, 'row')}, until archived or younger rows expire",
+            "stuck": self.stuck and f"{plural(self.stuck, 'row')}, until the cause is fixed",
+            "orphans": orphans and f"{orphans}, added after the deletion of the rows that they refer to",
+        }
+        return {name: text for name, text in descriptions.items() if text}
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +182,15 @@ class TenantView(Record):
     """The total duration of the batches, excluding pauses between them."""
     blocked: int = 0
     """Remaining rows that another row refers to, or that have an unexpired child."""
+    waiting: int = 0
+    """The ``blocked`` rows that an archive or a younger row will release in time."""
+    stuck: int = 0
+    """Rows that stay until an operator acts: other blocked rows, and those without a tenant or without an open hold."""
+
+    @property
+    def is_only_waiting(self) -> bool:
+        """Whether the state is ``blocked`` only because of rows that time will release."""
+        return self.state == "blocked" and self.waiting > 0 and not self.stuck
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,16 +253,20 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         partition_columns.narrowed,
         BLOCKED,
         HELD_WITHOUT_HOLD,
+        WAITING,
+        WITHOUT_TENANT,
     )
     sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
     sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
     sums.append(sa.func.count().filter(_IS_STOPPED))
+    sums.append(sa.func.count(_ORPHANS))
     disabled_count = sa.func.count().filter(partition_columns.result == PartitionResult.DISABLED)
     counts = sa.select(
         sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
     )
     last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
-    deleted, children, held, narrowed, blocked, held_without_hold, invalid_periods, stopped = map(int, totals)
+    deleted, children, held, narrowed, blocked, held_without_hold, waiting, without_tenant = map(int, totals[:-3])
+    invalid_periods, stopped, has_orphans = totals[-3:]
     ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
     duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
@@ -242,6 +289,11 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
         unconfirmed_tenants=omissions.tenants,
         unreadable=omissions.unreadable,
         held_without_hold=held_without_hold,
+        waiting=waiting,
+        stuck=blocked - waiting + without_tenant + held_without_hold + omissions.unreadable,
+        stuck_by=_sum_by_table(db, row.sweep, _STUCK_BY) if blocked > waiting else {},
+        without_tenant=without_tenant,
+        orphans=_sum_by_table(db, row.sweep, _ORPHANS) if has_orphans else {},
     )
     if awaits_confirmation(row):
         return replace(
@@ -252,19 +304,39 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
     return replace(summary, problem=_describe_problem(db, summary))
 
 
+def _sum_by_table(db: Connection, sweep: str, counts: sa.ColumnElement[str]) -> dict[str, int]:
+    """Add up the partitions' ``counts``, which are JSON objects with a number for each table."""
+    query = sa.select(counts, sa.func.count()).where(PARTITION.c.sweep == sweep, counts.is_not(None))
+    totals = Counter[str]()
+    for text, partitions in db.execute(query.group_by(sa.literal_column("1"))):
+        totals.update({table: count * partitions for table, count in json.loads(text).items()})
+    return dict(sorted(totals.items()))
+
+
+def describe_failing_partition(db: Connection, sweep: str) -> str | None:
+    """Describe the first unfinished partition whose attempts fail until an operator fixes the cause."""
+    columns = PARTITION.c
+    failing = sa.select(columns.tenant, columns.problem).where(
+        columns.sweep == sweep, columns.result.is_(None), FAILING
+    )
+    first = db.execute(failing.order_by(columns.number).limit(1)).first()
+    return None if first is None else f"{first.tenant}: {first.problem}"
+
+
 def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
     if sweep.cancelled_at is not None:
         return f"cancelled by {sweep.cancelled_by}: {sweep.cancelled_why}"
     if sweep.disabled:
         return "the policy was disabled or changed before all partitions had finished"
-    if sweep.open:
-        columns = PARTITION.c
-        failing_query = sa.select(columns.tenant, columns.problem).where(
-            columns.sweep == sweep.id, columns.result.is_(None), FAILING
+    if sweep.open and (failure := describe_failing_partition(db, sweep.id)):
+        return failure
+    problems = []
+    if count := sweep.blocked - sweep.waiting:
+        problems.append(
+            f"{count:,} expired {'row is' if count == 1 else 'rows are'} blocked by {', '.join(sweep.stuck_by)}"
         )
-        if first_failing := db.execute(failing_query.order_by(columns.number).limit(1)).first():
-            return f"{first_failing.tenant}: {first_failing.problem}"
-    problems = [_describe_blocked_rows(db, sweep)] if sweep.blocked else []
+    if sweep.without_tenant:
+        problems.append(f"expired rows without a tenant: {sweep.without_tenant:,}; {NO_TENANT_HINT}")
     if sweep.stopped:
         cause = db.scalar(sa.select(sa.func.max(PARTITION.c.problem)).where(PARTITION.c.sweep == sweep.id, _IS_STOPPED))
         problems.append(f"{sweep.stopped:,} of {sweep.partitions:,} partitions did not finish: {cause or 'cancelled'}")
@@ -281,12 +353,6 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
     return "; ".join(problems) or None
 
 
-def _describe_blocked_rows(db: Connection, sweep: SweepView) -> str:
-    blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE_SIZE)
-    tables = sorted({table for bounds in db.scalars(blocked_query) for table in bounds["blocked_by"]})
-    return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
-
-
 def last_complete(db: Connection, policy: str) -> int | None:
     """Return the time at which a policy's latest complete sweep ended."""
     row = latest_complete(db, policy)
@@ -299,7 +365,8 @@ def latest_complete(db: Connection, policy: str, since_at: int = 0) -> Any:
     has_rows_left = sa.or_(
         columns.result.is_(None),
         columns.result == PartitionResult.DISABLED,
-        BLOCKED > 0,
+        BLOCKED > WAITING,
+        WITHOUT_TENANT > 0,
         HELD_WITHOUT_HOLD > 0,
         _HAS_INVALID_PERIOD,
         _IS_STOPPED,
@@ -389,7 +456,9 @@ def tenant_results(
             state, problem = "blocked", INVALID_PERIOD
         if countable_rows is None and any(status.part.result in _UNFINISHED for status in statuses):
             problem = problem or "remaining rows are not counted because the policy has changed"
-        yield TenantView(tenant, state, *counts, problem, worst.part.delivery, failed, *versions_and_duration, blocked)
+        delivery = "" if "without_tenant" in worst.part.bounds else worst.part.delivery
+        kept = blocked, sum(status.waiting for status in statuses), sum(status.stuck for status in statuses)
+        yield TenantView(tenant, state, *counts, problem, delivery, failed, *versions_and_duration, *kept)
 
 
 class _PartitionStatus(NamedTuple):
@@ -400,6 +469,8 @@ class _PartitionStatus(NamedTuple):
     held: int
     left: int
     blocked: int
+    waiting: int
+    stuck: int
 
 
 def _partition_status(
@@ -408,10 +479,15 @@ def _partition_status(
     """Return a partition's recorded counts, or count its rows now if it is unfinished."""
     state = partition.result or delivery_state(partition.delivery)
     if partition.result not in _UNFINISHED or rows is None:
-        blocked = partition.bounds.get("blocked", 0)
-        return _PartitionStatus("blocked" if blocked else state, partition, partition.held, blocked, blocked)
-    counts = rows.count(db, Scope.for_partition(partition.bounds, cutoff_at))
-    return _PartitionStatus(state, partition, counts.held, counts.free + counts.blocked, counts.blocked)
+        blocked, waiting, without_tenant, unprotected = (
+            partition.bounds.get(name, 0) for name in ("blocked", "waiting", "without_tenant", "held_without_hold")
+        )
+        state, left = "blocked" if blocked else state, blocked + without_tenant
+        return _PartitionStatus(state, partition, partition.held, left, blocked, waiting, left - waiting + unprotected)
+    scope = Scope.for_partition(partition.bounds, cutoff_at)
+    counts = rows.count(db, scope)
+    stuck, left = sum(count_stuck(db, rows, [scope], counts).values()), counts.free + counts.blocked
+    return _PartitionStatus(state, partition, counts.held, left, counts.blocked, counts.blocked - stuck, stuck)
 
 
 def verify_receipts(db: Connection, sweep: str) -> ReceiptVerification:

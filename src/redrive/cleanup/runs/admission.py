@@ -19,9 +19,10 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
+from redrive.cleanup.deletion.batch import PartitionResult
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.policies.scope import ledger_tenant
+from redrive.cleanup.policies.scope import NO_TENANT, ledger_tenant
 from redrive.cleanup.runs.confirmation import supersede_earlier
 from redrive.cleanup.runs.history import check_within_history
 from redrive.cleanup.runs.positions import erase_earlier
@@ -109,6 +110,10 @@ def admit_sweep(
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
     log_zone_warnings(rows.graph)
+    without_tenant = 0
+    if rows.graph.may_lack_tenant and policy.without_tenant is None:
+        with target.read_transaction() as db:
+            without_tenant = rows.count_without_tenant(db, due_at - policy.keep_us)
     queued_count, pending, tenant_limit = 0, list[SweepPartition](), FIRST_CHUNK_SIZE
     with target.write_transaction(
         lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
@@ -127,7 +132,8 @@ def admit_sweep(
                 break
             queued_count, pending = (
                 row.queued,
-                _unqueued_partitions(db, row) or _store_next_partitions(db, rows, row, now(), tenant_limit),
+                _unqueued_partitions(db, row)
+                or _store_next_partitions(db, rows, row, now(), tenant_limit, without_tenant),
             )
         tenant_limit = adjust_batch_size(tenant_limit, time.monotonic() - started_s, TARGET_LISTING_S, 1, CHUNK_SIZE)
         if pending:
@@ -261,13 +267,17 @@ def _unqueued_partitions(db: Connection, sweep: Any) -> list[SweepPartition]:
     ]
 
 
-def _store_next_partitions(db: Connection, rows: Rows, sweep: Any, now: int, tenant_limit: int) -> list[SweepPartition]:
+def _store_next_partitions(
+    db: Connection, rows: Rows, sweep: Any, now: int, tenant_limit: int, without_tenant: int
+) -> list[SweepPartition]:
     """Store and return the partitions of up to ``tenant_limit`` more tenants, and record when none remain."""
     update_sweep = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     scopes, cursor = list[Scope](), None
     if sweep.listed != CUSTOM_PARTITIONED:
         scopes, cursor = _next_scopes(db, rows, sweep.cutoff_at, tenant_limit, *(sweep.listed or (None, None)))
     if cursor is None:
+        if without_tenant:
+            _report_rows_without_tenant(db, sweep, without_tenant, now)
         db.execute(update_sweep.values(admitted_at=now))
         return []
     numbered = enumerate(scopes, sweep.partitions + 1)
@@ -285,6 +295,17 @@ def _store_next_partitions(db: Connection, rows: Rows, sweep: Any, now: int, ten
     return [partition for partition, _ in entries]
 
 
+def _report_rows_without_tenant(db: Connection, sweep: Any, count: int, now: int) -> None:
+    """Store the count as a finished partition without a job. Workers of earlier releases can read such a sweep."""
+    if db.scalar(sa.select(sa.exists().where(PARTITION.c.sweep == sweep.sweep, PARTITION.c.tenant == NO_TENANT))):
+        return  # the sweep was resumed
+    partition = SweepPartition(sweep.policy, sweep.sweep, sweep.partitions + 1, 0, NO_TENANT)
+    row = _partition_row(partition, {"tenant": NO_TENANT, "after": None, "upto": None, "without_tenant": count})
+    ending = {"result": PartitionResult.BLOCKED, "problem": f"{count:,} without a tenant", "ended_at": now}
+    db.execute(sa.insert(PARTITION).values(**row, **ending))
+    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep).values(partitions=partition.number))
+
+
 def _next_scopes(
     db: Connection, rows: Rows, cutoff_at: int, tenant_limit: int, tenant: Value | None, position: Place | None
 ) -> tuple[list[Scope], tuple[Value, Place | None] | None]:
@@ -294,6 +315,8 @@ def _next_scopes(
     """
     if tenant is not None and position is not None:
         return _split_tenant(db, rows, Scope(tenant, cutoff_at, position))
+    if rows.is_without_tenant(tenant):  # those rows come last
+        return [], None
     scopes: list[Scope] = []
     tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit, with_invalid_periods=True)).all()
     for name, has_old_rows, needs_split in tenants:
@@ -302,6 +325,8 @@ def _next_scopes(
             return scopes + pieces, cursor
         if has_old_rows:
             scopes.append(Scope(name, cutoff_at))
+    if not tenants and (last_scopes := rows.scopes_without_tenant(db, cutoff_at)):
+        return _split_tenant(db, rows, last_scopes[0])
     return scopes, (tenants[-1][0], None) if tenants else None
 
 

@@ -49,11 +49,13 @@ def count_by_tenant(target: SweptDatabase, rows: Rows, cutoff_at: int, after: st
         yield from (TenantBacklog(name, **totals[name]) for name in sorted(totals))
         return
     last_tenant: Value | None = after
-    while True:
+    while not rows.is_without_tenant(last_tenant):
         with translate_errors(), target.read_transaction() as db:
             tenants = db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all()
             expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
-            for scope, counts in count_each(db, rows, expired):
+            for scope, counts in count_each(
+                db, rows, expired if tenants else rows.scopes_without_tenant(db, cutoff_at)
+            ):
                 yield TenantBacklog(str(scope.tenant), counts.due, counts.held, counts.blocked)
         if not tenants:
             return
@@ -78,6 +80,7 @@ def count_overdue(target: SweptDatabase, policy: RetentionPolicy, due_at: int) -
     rows, cutoff_at = target.rows(_without_partitioner(policy)), due_at - policy.keep_us
     with target.read_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
         overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
+        overdue += 0 if policy.without_tenant else rows.count_without_tenant(db, cutoff_at)
         return SweepBacklog(overdue, report.last_complete(db, policy.name))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -20,6 +20,7 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE
 from redrive.cleanup.selection.rows import Rows
+from redrive.cleanup.selection.stuck_rows import count_stuck
 from redrive.cleanup.selection.survey import HoldCount, SweepSurvey, count_sweep_rows, scopes
 from redrive.cleanup.selection.tenant_counts import count_each, count_matching, run_each
 from redrive.domain.units import DAY
@@ -82,6 +83,10 @@ class Impact(Record):
     """Tenants whose rows never expire, because their period is not a number or is under one hour."""
     over_limit_tenants: tuple[str, ...] = ()
     """The tenants that would wait for confirmation alone. Empty if the whole sweep would wait, or nothing would."""
+    stuck_by: dict[str, int] = field(default_factory=dict)
+    """The blocked rows that time will not release, by the table that blocks them. The other blocked rows wait."""
+    without_tenant: int = 0
+    """Expired rows that are stuck because they have no tenant, and the policy neither sweeps nor ignores them."""
 
 
 class _TenantLoss(NamedTuple):
@@ -112,6 +117,8 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         warning=short_period(policy),
         invalid_period_tenants=find_invalid_periods(db, rows.graph),
         over_limit_tenants=waiting_tenants,
+        stuck_by=count_stuck(db, rows, totals.blocked_scopes, totals.counts),
+        without_tenant=0 if policy.without_tenant else rows.count_without_tenant(db, cutoff_at),
     )
 
 
@@ -181,12 +188,11 @@ def _backlog_losses(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[_Ten
     which is the result of a new policy, a shortened period or wrong timestamps.
     """
     count_query = sa.select(sa.func.count()).select_from(rows.conditions.table)
-    count_query = count_query.where(rows.conditions.owned_by(rows.conditions.tenant))
     for overdue, counts in count_each(db, rows, scopes(db, rows, cutoff_at - BACKLOG_AGE)):
         if counts.free < TENANT_MINIMUM:
             continue
         scope = Scope(overdue.tenant, cutoff_at)
-        total = db.execute(count_query, rows.parameters(overdue)).scalar_one()
+        total = db.execute(count_query.where(rows.in_tenant(scope)), rows.parameters(overdue)).scalar_one()
         has_own_period = rows.policy.periods is not None and db.scalar(*rows.tenant_cutoff(scope)) != cutoff_at
         yield _TenantLoss(str(scope.tenant), rows.count(db, scope).free, total, has_own_period)
 

@@ -37,7 +37,7 @@ from redrive.cleanup.database.columns import (
 )
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
-from redrive.cleanup.policies.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
+from redrive.cleanup.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Place, Scope, Value
 from redrive.cleanup.selection.locks import LateRows, RowLocks
 from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
@@ -56,7 +56,8 @@ Asked = tuple[Any, dict[str, Any]]
 
 def scope_shape(scope: Scope) -> tuple[bool, ...]:
     """Return which optional bounds are unset. Scopes of the same shape share their statements."""
-    return tuple(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of))
+    bounds = (scope.after, scope.upto, scope.since_at, scope.as_of)
+    return (scope.tenant == NO_TENANT, *(bound is None for bound in bounds))
 
 
 def cached_statement(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
@@ -82,11 +83,13 @@ class Rows:
     Further parameters are passed by name: ``limit``, ``keys``, and the ``inner`` and ``outer`` keys of an HMAC.
     """
 
+    conditions_type = Conditions
+
     def __init__(self, policy: RetentionPolicy, schema: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
         self.graph = self.schema = graph = schema
         """The swept table, its related tables and their legal holds. ``schema`` is an alias."""
         self.policy = policy
-        self.conditions = Conditions(graph, tenant_text)
+        self.conditions = self.conditions_type(graph, tenant_text)
         self.outdated = False
         """Whether a batch has found that the schema has changed since it was read."""
         self.built: dict[tuple[object, ...], Any] = {}
@@ -378,6 +381,14 @@ class Rows:
         query = sa.select(sa.func.count()).select_from(self._table)
         return db.execute(query.where(*tests, condition(self._where), *self._unchanged_tests())).scalar_one()
 
+    def count_without_tenant(self, db: Connection, cutoff_at: int) -> int:
+        """Count the expired rows that have no tenant, unless the policy ignores them."""
+        if not self.graph.may_lack_tenant or self.policy.without_tenant == "ignore":
+            return 0
+        tests = self._lacks_tenant, self._expired(_CUTOFF), *self._unchanged_tests()
+        query = sa.select(sa.func.count()).select_from(self._table).where(*tests)
+        return db.execute(query, {"1cutoff": cutoff_at}).scalar_one()
+
     def as_counts(self, outcomes: Iterable[Sequence[int]]) -> ExpiredRowCounts:
         """Convert the rows of :meth:`outcomes` to counts of removable, held and blocked expired rows."""
         counts_by_outcome = {row[0]: row[1] for row in outcomes}
@@ -487,7 +498,24 @@ class Rows:
             rest = rest.starting_after(boundary)
         yield rest
 
+    def scopes_without_tenant(self, db: Connection, cutoff_at: int) -> list[Scope]:
+        """Return the scope of the rows without a tenant, if the policy sweeps them and any has expired."""
+        has_rows = self.policy.sweeps_without_tenant and self.count_without_tenant(db, cutoff_at)
+        return [Scope(NO_TENANT, cutoff_at)] if has_rows else []
+
+    def is_without_tenant(self, tenant: Value | None) -> bool:
+        """Return whether a name stands for the rows without a tenant, to which every tenant's holds apply."""
+        return tenant == NO_TENANT and self.policy.sweeps_without_tenant
+
     # Conditions
+
+    def in_tenant(self, scope: Scope) -> Test:
+        """Test whether a row belongs to the scope's tenant."""
+        return self._lacks_tenant if self.is_without_tenant(scope.tenant) else self._in_tenant
+
+    @cached_property
+    def _lacks_tenant(self) -> Test:
+        return self.conditions.tenant_of(self._table, self.graph.tenant).is_(None)
 
     def is_removable(self, scope: Scope) -> Test:
         """Build the SQL condition that a row has expired and no legal hold or related row prevents its removal."""
@@ -496,7 +524,8 @@ class Rows:
     def is_due(self, scope: Scope) -> Test:
         """Test whether a row is in the scope, has expired, and has not been anonymised or soft-deleted yet."""
         cutoff = self._cutoff(self.conditions.tenant) if scope.as_of is None else _CUTOFF
-        tests = [self._in_tenant, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
+        is_bounded = scope.after is not None or scope.since_at is not None
+        tests = [self.in_tenant(scope), self._expired(cutoff, bounded=is_bounded)]
         if scope.since_at is not None:
             tests.append(times.is_at_or_after(self._age, self.policy.unit, _SINCE, self._age_zones))
         if scope.after is not None:
@@ -569,6 +598,8 @@ class Rows:
             params |= {f"{bound_name}{n}": value for n, value in enumerate(position or ())}
         if self.graph.is_postgres:
             params = {name: str(value) for name, value in params.items()}
+        if self.is_without_tenant(scope.tenant):
+            params["tenant"] = None
         if keys is not None:
             params["keys"] = (
                 list(map(key_text, keys))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -55,6 +55,7 @@ class SweepSurvey:
     tables: list[TableCount]
     """The swept table, followed by its descendants."""
     holds: list[HoldCount]
+    blocked_scopes: Sequence[Scope] = ()
 
 
 def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
@@ -68,13 +69,14 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
     while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all():
         yield from (Scope(tenant, cutoff_at) for tenant, has_expired, _ in tenants if has_expired)
         last_tenant = tenants[-1][0]
+    yield from rows.scopes_without_tenant(db, cutoff_at)
 
 
 def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Container[str] = ()) -> SweepSurvey:
     """Count the rows that a sweep would remove or keep, of tenants ``other_than`` some. Reads the tables in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_tests_by_source(rows))
     removable_count, held_count, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
-    removable_scopes, held_scopes = [], []
+    removable_scopes, held_scopes, blocked_scopes = [], [], []
     selected = (scope for scope in scopes(db, rows, cutoff_at) if str(scope.tenant) not in other_than)
     for scope, counts in count_each(db, rows, selected):
         removable_count += counts.free
@@ -85,6 +87,8 @@ def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Con
             removable_scopes.append(scope)
         if counts.held:
             held_scopes.append(scope)
+        if counts.blocked:
+            blocked_scopes.append(scope)
     for _, (totals,) in run_each(db, rows, _affected, removable_scopes):
         sums.update(dict(zip(children, totals, strict=True)))
     for _, (totals,) in run_each(db, rows, _protected, held_scopes):
@@ -97,7 +101,7 @@ def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Con
         HoldCount(source[0], str(source[1]), db.execute(_count_open_holds(rows, source)).scalar_one(), sums[source])
         for source in sources
     ]
-    return SweepSurvey(ExpiredRowCounts(removable_count, held_count, dict(blocked)), tables, holds)
+    return SweepSurvey(ExpiredRowCounts(removable_count, held_count, dict(blocked)), tables, holds, blocked_scopes)
 
 
 def _child_tables(rows: Rows) -> list[str]:

@@ -7,7 +7,7 @@ group of tenants.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import groupby, islice
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -32,13 +32,21 @@ def run_each(
     On PostgreSQL, one statement serves many tenants. Unless the policy has a custom partitioning function (``divide``),
     the scopes must differ only in their tenant.
     """
-    graph = rows.graph
-    if graph.tenant is None or rows.policy.divide is not None or not is_typed(rows.conditions.tenant_column()):
-        yield from ((scope, db.execute(*build(rows, scope)).all()) for scope in scopes)
-        return
+    can_group = rows.graph.tenant and rows.policy.divide is None and is_typed(rows.conditions.tenant_column())
+    for lacks_tenant, run in groupby(scopes, lambda scope: rows.is_without_tenant(scope.tenant)):
+        if can_group and not lacks_tenant:
+            yield from _run_grouped(db, rows, build, run)
+        else:
+            yield from ((scope, db.execute(*build(rows, scope)).all()) for scope in run)
+
+
+def _run_grouped(
+    db: Connection, rows: Rows, build: Callable[[Rows, Scope], Asked], scopes: Iterable[Scope]
+) -> Iterator[tuple[Scope, Sequence[Any]]]:
     # Cache a query builder that reads the tenant from the outer query's list of tenants instead of a parameter.
     if (_TENANTS,) not in rows.built:
-        rows.built[(_TENANTS,)] = Rows(rows.policy, graph, sa.literal_column(f"{_TENANTS}.redrive_tenant", TEXT))
+        tenant = sa.literal_column(f"{_TENANTS}.redrive_tenant", TEXT)
+        rows.built[(_TENANTS,)] = type(rows)(rows.policy, rows.graph, tenant)
     names = sa.func.unnest(sa.bindparam("1tenants", type_=sa.ARRAY(TEXT)))
     tenants = names.table_valued("redrive_tenant", with_ordinality="redrive_position").render_derived(_TENANTS)
     remaining = iter(scopes)

@@ -15,6 +15,7 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import features
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.sweep_outcomes import record_check
+from redrive.ledger.stats.rollback import start_using
 from redrive.process.dry_run import current_dry_run
 
 
@@ -56,6 +57,8 @@ class Readiness:
                 if not is_recorded:
                     record_check(self._ledger(), policy.name, finding.what)
                     raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+        if policy.sweeps_without_tenant and policy.archive_us is not None and current_dry_run() is None:
+            self._ledger().transact_sync(lambda tx, now: start_using(tx, now, features.ARCHIVES_WITHOUT_TENANT))
 
     def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
         """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""

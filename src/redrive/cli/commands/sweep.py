@@ -49,7 +49,7 @@ NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed ro
 MAX_TENANTS_SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
 _Result = TypeVar("_Result", "TenantBacklog", "TenantView")
-COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
+COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining", "waiting", "stuck")
 EXIT_UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
 _NO_WORKER = "no running worker has policy {policy}: start one with redrive worker"
@@ -210,7 +210,7 @@ def list_(
             _state_text(view),
             f"{view.done:,}/{view.partitions:,}",
             f"{view.deleted:,}",
-            f"{view.held:,}" if view.is_whole else "-",
+            f"{view.held:,}" if view.is_complete else "-",
         ]
         for view in sweeps
     ]
@@ -227,7 +227,7 @@ def show(session: CliSession, sweep: Sweep) -> int | None:
         session.out.document(view.as_dict())
         return 0
     kept_text = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
-    if not view.is_whole:
+    if not view.is_complete:
         kept_text = f"for the other counts, run: redrive sweep report {view.id}"
     facts: list[tuple[str, Cell]] = [
         ("sweep", view.id),
@@ -237,6 +237,7 @@ def show(session: CliSession, sweep: Sweep) -> int | None:
         ("took", "-" if view.duration_us is None else format_span(view.duration_us)),
         ("partitions", f"{view.done:,} of {view.partitions:,} {_progress_text(view)}"),
         ("rows", f"{view.deleted:,} deleted, {kept_text}"),
+        *view.describe_remainder().items(),
     ]
     session.out.print_fields(facts)
     print_archive(session.out, view.archive)
@@ -289,7 +290,8 @@ def report(
     if rows:
         headers = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
         first_header = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
-        columns, rare_counts = [first_header, "STATE", *headers, "PROBLEM"], ("NARROWED", "FAILED", "REMAINING")
+        columns = [first_header, "STATE", *headers, "PROBLEM"]
+        rare_counts = ("NARROWED", "FAILED", "REMAINING", "WAITING", "STUCK")
         print_filled_columns(session, columns, rows, right=headers, omit_if_zero=rare_counts)
     _print_summary(session, view)
     duration_text = "in progress" if view.duration_us is None else f"took {format_span(view.duration_us)}"
@@ -362,6 +364,8 @@ def _print_summary(session: CliSession, view: SweepView) -> None:
         f"{view.done:,} of {plural(view.partitions, 'partition')} {_progress_text(view)}; "
         f"{plural(view.deleted, 'row')} from before {format_utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
+    for outcome, description in view.describe_remainder().items():
+        session.out.line(f"{outcome}: {description}")
     print_archive(session.out, view.archive)
     _print_problem(session, view)
 
@@ -372,7 +376,7 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
     session.out.line(view.problem)
     if view.awaits_confirmation:
         session.out.line(f"to proceed, run: redrive sweep confirm {view.id} --reason TEXT")
-    elif view.blocked:
+    elif view.stuck_by:
         session.out.line(f"to see how to unblock them, run: redrive sweep check {view.policy} --notes")
 
 

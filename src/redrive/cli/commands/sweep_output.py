@@ -91,10 +91,7 @@ def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = Tr
         )
     if not impact.holds:
         out.line("no legal holds are configured")
-    for table, count in impact.blocked_by.items():
-        out.line(f"blocked by {table}: {plural(count, 'expired row')}")
-    if impact.blocked_by and suggest_check:
-        out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy}")
+    _print_remaining_rows(out, impact, suggest_check=suggest_check)
     if impact.invalid_period_tenants:
         out.warn(describe_invalid_periods(impact.invalid_period_tenants))
     if impact.warning:
@@ -103,3 +100,17 @@ def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = Tr
         out.warn(f"because of max_share, the rows of {name_tenants(impact.over_limit_tenants)} require confirmation")
     elif impact.over_limit:
         out.warn("this exceeds max_share, so the sweep requires confirmation")
+
+
+def _print_remaining_rows(out: Output, impact: Impact, *, suggest_check: bool) -> None:
+    from redrive.cleanup.policies.scope import NO_TENANT_HINT
+
+    for table, count in impact.blocked_by.items():
+        out.line(f"blocked by {table}: {plural(count, 'expired row')}")
+    stuck = sum(impact.stuck_by.values())
+    if (waiting := sum(impact.blocked_by.values()) - stuck) > 0:
+        out.line(f"of the blocked rows, {waiting:,} only wait for archived or younger rows to expire; stuck: {stuck:,}")
+    if impact.without_tenant:
+        out.line(f"stuck without a tenant: {plural(impact.without_tenant, 'expired row')}; {NO_TENANT_HINT}")
+    if impact.stuck_by and suggest_check:
+        out.note(f"to see how to unblock them, run: redrive sweep check {impact.policy}")

@@ -175,7 +175,7 @@ def _unfinished_sweeps(visit: UserContext, rules: Schedule | None) -> dict[int, 
         sweeps = visit.app.sweeps.latest(rules.payload.get("policy"), _DEFAULT_RUNS)
     except RedriveError:  # the page reports an unreachable database separately
         return {}
-    return {sweep.due_at: sweep_badge(sweep) for sweep in sweeps if not sweep.is_whole}
+    return {sweep.due_at: sweep_badge(sweep) for sweep in sweeps if not sweep.is_complete}
 
 
 def _schedule_row(
@@ -298,7 +298,7 @@ def show(visit: UserContext) -> Response:
         broken=failed_tenant,
         gone=sum(tenant.state == "gone" for tenant in tenants),
         took=format_sweep_duration(view),
-        states=_STATE_BADGES,
+        tenant_badge=_tenant_badge,
         admin=visit.has_role(Role.ADMIN),
     )
 
@@ -310,9 +310,13 @@ def confirm(visit: UserContext) -> Response:
     return visit.redirect(f"/sweeps/{sweep}")
 
 
+def _tenant_badge(view: TenantView) -> Badge:
+    return Badge("wait", "", "complete: rows waiting") if view.is_only_waiting else _STATE_BADGES[view.state]
+
+
 def _problems_first(view: TenantView) -> tuple[int, int, str]:
     """Return a sort key for a sweep's tenants: those with problems first, then those with the most expired rows."""
-    return _STATE_ORDER.index(view.state), -view.eligible, view.tenant
+    return _STATE_ORDER.index("done" if view.is_only_waiting else view.state), -view.eligible, view.tenant
 
 
 def _progress_text(view: SweepView) -> str:

@@ -32,7 +32,7 @@ class BlockerCode(enum.StrEnum):
     SERVICES_DIFFER = "services_differ"
     """The running workers all declare services other than those in effect, as after a rollback."""
     ROWS_REMAIN = "rows_remain"
-    """A scheduled sweep has left expired rows that no open legal hold protects."""
+    """A scheduled sweep has left expired rows that are stuck. Each cause and table is one blocker."""
     SWEEP_REFUSED = "sweep_refused"
     """A cleanup policy fails its check, for example after a migration, and so deletes nothing."""
     PAUSED = "paused"

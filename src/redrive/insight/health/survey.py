@@ -363,8 +363,8 @@ class _Survey:
             self.blockers.add(cause, NONE)
 
     def add_remaining_rows(self) -> None:
-        for cause in find_remaining_rows(self._tx, self._now) if self._tenant is None else ():
-            self.blockers.add(cause, NONE)
+        for cause, delivery in find_remaining_rows(self._tx, self._now) if self._tenant is None else ():
+            self.blockers.add(cause, NONE, delivery)
 
     def add_overdue_erasures(self) -> None:
         """Add the overdue archives and ``after_delete`` jobs, as a worker last counted them."""

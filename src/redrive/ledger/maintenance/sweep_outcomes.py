@@ -1,14 +1,15 @@
 """The cleanup policies that owe a complete sweep, so that health reports need no swept database.
 
-An entry is a maintenance job. Its name contains the outcome, and its time is that of the latest review. It names no
-tenant, so a tenant's erasure need not visit it.
+An entry is a maintenance job. Its name contains the outcome, and its time is that of the latest review. Each problem of
+a scheduled sweep is a further job, which releases up to 0.9.0 ignore. No job names a tenant, so a tenant's erasure need
+not visit them.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final, NamedTuple
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gate_names import register_policy
@@ -16,8 +17,22 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 _PREFIX: Final = "sweep outcome "
+_PROBLEM_PREFIX: Final = "sweep problem "
 _MAX_PROBLEM_LENGTH: Final = 400
 """Keeps a job's name within the size of an index entry."""
+
+
+class SweepProblem(NamedTuple):
+    """One reason why a policy's expired rows remain. The order of the fields is a stored format."""
+
+    cause: str
+    """Identifies the problem from sweep to sweep. Empty if the sweep could not start."""
+    summary: str
+    since_at: int
+    """When the problem begins to count. It is in the future while a retry may still fix the problem."""
+    sweep: str | None = None
+    delivery: str | None = None
+    """The job that fails because of the problem."""
 
 
 class SweepOutcome(NamedTuple):
@@ -30,26 +45,49 @@ class SweepOutcome(NamedTuple):
     """The sweep that has the problem, unless it could not start."""
     problem: str | None = None
     since_at: int = 0
-    """When the problem begins to count. It is in the future while a retry may still fix the problem."""
+    """When the first problem begins to count."""
     first_due_at: int | None = None
-    """The time of the first scheduled sweep since the last complete one."""
+    """The time of the first scheduled sweep since the last one that finished all its partitions, or of that one."""
     reviewed_at: int = 0
+    problems: tuple[SweepProblem, ...] = ()
+    """The problems that ``problem`` summarises."""
 
-    def has_problem(self, now: int) -> bool:
-        """Return whether health reports list the policy."""
-        return self.problem is not None and self.since_at <= now
-
-    def with_problem(self, problem: str, since_at: int, sweep: str | None = None) -> SweepOutcome:
-        """Replace the problem, and keep the start of an earlier one."""
-        since_at = since_at if self.problem is None else min(since_at, self.since_at)
-        return self._replace(problem=problem[:_MAX_PROBLEM_LENGTH], since_at=since_at, sweep=sweep)
+    def with_problems(self, problems: Iterable[SweepProblem]) -> SweepOutcome:
+        """Replace the problems. The last one of each cause applies, with the start of the cause's stored problem."""
+        starts = {problem.cause: problem.since_at for problem in self.problems}
+        by_cause = {
+            problem.cause: problem._replace(
+                summary=problem.summary[:_MAX_PROBLEM_LENGTH],
+                since_at=min(problem.since_at, starts.get(problem.cause, problem.since_at)),
+            )
+            for problem in problems
+        }
+        if not (current := tuple(sorted(by_cause.values(), key=lambda problem: (problem.since_at, problem.cause)))):
+            return self._replace(problem=None, sweep=None, problems=())
+        summary = "; ".join(problem.summary for problem in current)[:_MAX_PROBLEM_LENGTH]
+        return self._replace(problem=summary, since_at=current[0].since_at, sweep=current[0].sweep, problems=current)
 
 
 def read_outcomes(tx: Tx) -> dict[str, SweepOutcome]:
     """Return the stored outcomes by policy name."""
-    rows = [(job, at) for job, at in tx.rows(sql("maintenance_health")) if job.startswith(_PREFIX)]
-    outcomes = (SweepOutcome._make([*json.loads(job.removeprefix(_PREFIX)), at]) for job, at in rows)
-    return {outcome.policy: outcome for outcome in outcomes}
+    rows = tx.rows(sql("maintenance_health"))
+    problems = [fields for _, fields, _ in _entries(rows, _PROBLEM_PREFIX)]
+    outcomes = {}
+    for _, fields, reviewed_at in _entries(rows, _PREFIX):
+        outcome = SweepOutcome(*fields)._replace(reviewed_at=reviewed_at)
+        if outcome.problem is not None:
+            # An earlier release stores only the summary, and leaves the problems of an outcome that it ends.
+            own = [
+                SweepProblem(*entry[2:]) for entry in problems if entry[:2] == [outcome.policy, outcome.first_due_at]
+            ]
+            own = own or [SweepProblem("", outcome.problem, outcome.since_at, outcome.sweep)]
+            outcome = outcome._replace(problems=tuple(own))
+        outcomes[outcome.policy] = outcome
+    return outcomes
+
+
+def _entries(rows: Iterable[Any], prefix: str) -> Iterator[tuple[str, list[Any], int]]:
+    return ((job, json.loads(job.removeprefix(prefix)), at) for job, at in rows if job.startswith(prefix))
 
 
 def update_outcome(ledger: Ledger, policy: str, change: Callable[[SweepOutcome, int], SweepOutcome | None]) -> None:
@@ -57,11 +95,13 @@ def update_outcome(ledger: Ledger, policy: str, change: Callable[[SweepOutcome, 
 
     def update(tx: Tx, now: int) -> None:
         register_policy(tx, now, policy)  # makes other writers wait
-        stored = read_outcomes(tx).get(policy)
-        if stored is not None:
-            tx.run(sql("maintenance_forget"), (_job(stored),))
+        stored, rows = read_outcomes(tx).get(policy), tx.rows(sql("maintenance_health"))
+        for job, fields, _ in (*_entries(rows, _PREFIX), *_entries(rows, _PROBLEM_PREFIX)):
+            if fields[0] == policy:
+                tx.run(sql("maintenance_forget"), (job,))
         if (outcome := change(stored or SweepOutcome(policy), now)) is not None:
-            tx.run(sql("maintenance_set"), (_job(outcome), now))
+            for job in _jobs(outcome):
+                tx.run(sql("maintenance_set"), (job, now))
 
     ledger.transact_sync(update, "maintenance")
 
@@ -72,7 +112,7 @@ def record_check(ledger: Ledger, policy: str, problem: str | None) -> None:
     def change(outcome: SweepOutcome, now: int) -> SweepOutcome | None:
         if outcome.due_at is not None:
             return outcome
-        return None if problem is None else outcome.with_problem(problem, now)
+        return None if problem is None else outcome.with_problems([SweepProblem("", problem, now)])
 
     if problem is not None or policy in ledger.peek_sync(read_outcomes):
         update_outcome(ledger, policy, change)
@@ -84,5 +124,7 @@ def forget_outcomes(ledger: Ledger, is_removed: Callable[[str], bool]) -> None:
         update_outcome(ledger, policy, lambda outcome, now: None)
 
 
-def _job(outcome: SweepOutcome) -> str:
-    return _PREFIX + json.dumps(outcome[:-1], ensure_ascii=False)
+def _jobs(outcome: SweepOutcome) -> Iterator[str]:
+    yield _PREFIX + json.dumps(outcome[:-2], ensure_ascii=False)
+    for problem in outcome.problems if outcome.due_at is not None else ():
+        yield _PROBLEM_PREFIX + json.dumps([outcome.policy, outcome.first_due_at, *problem], ensure_ascii=False)
