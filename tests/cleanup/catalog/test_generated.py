@@ -106,3 +106,10 @@ def sweep_to_completion(swept: Swept, app: Redrive, scenario: Scenario, name: st
         if deleted == allowed:
             break
     assert deleted == allowed
+
+
+@pytest.fixture(autouse=True)
+def reporting_statements_are_valid(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
+    """Fail on the errors that a sweep only logs, because they cannot affect its deletions."""
+    yield
+    assert [record.message for record in caplog.get_records("call") if record.module in ("stuck_rows", "orphans")] == []

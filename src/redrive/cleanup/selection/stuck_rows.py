@@ -16,7 +16,7 @@ from sqlalchemy import ColumnElement, Connection, FromClause, and_, or_
 
 from redrive.cleanup.catalog.graph import Graph, Reference, Release, TenantPath
 from redrive.cleanup.catalog.joins import Test, with_planner_fence
-from redrive.cleanup.database.columns import correlated_expression, evaluate_on_row
+from redrive.cleanup.database.columns import correlated_expression
 from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds.conditions import AS_OF, Conditions
@@ -49,7 +49,8 @@ class _LastingConditions(Conditions):
             links = tuple(reversed(release.path))
             parents, tests = self._ascend(referrer, TenantPath(links, ""))
             rows = [referrer, *parents]
-            tests += [evaluate_on_row(link.where, row) for link, row in zip(links, rows, strict=False)]
+            children = zip(links, rows, strict=False)
+            tests += [correlated_expression(link.where, row, link.table) for link, row in children if link.where]
             tests.append(self._will_be_deleted(release, rows[-1]))
             if parents:
                 yield ~sa.exists(with_planner_fence(sa.select(1).where(*tests).correlate_except(*parents)))
