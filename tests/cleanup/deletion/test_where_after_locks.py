@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import psycopg
@@ -70,10 +71,22 @@ def create_posts(swept: Swept, action: str = "SET NULL") -> None:
     swept.do(SCHEMA.format(action=action))
 
 
-def race(swept: Swept, options: dict[str, Any], change: str) -> None:
+@contextmanager
+def app_with_grants(swept: Swept, policy: dict[str, Any], *grants: str) -> Iterator[Redrive]:
+    """Install a policy as the owner, and yield an application whose role has only ``grants`` on the user's tables."""
+    with (
+        swept.app(notes=policy),
+        role_url(swept, "ALL ON ALL TABLES IN SCHEMA redrive_cleanup", *grants) as url,
+        Redrive(swept.ledger, cleanup={"notes": {**policy, "database": url}}) as app,
+    ):
+        yield app
+
+
+def race(swept: Swept, options: dict[str, Any], change: str, *grants: str) -> None:
     """Run a batch while ``change`` starts to use note 1, and check that it removes only note 2."""
     policy = {name: value for name, value in (NOTES | options).items() if value is not None}
-    with swept.app(notes=policy) as app, psycopg.connect(swept.url) as writer:
+    application = app_with_grants(swept, policy, *grants) if grants else swept.app(notes=policy)
+    with application as app, psycopg.connect(swept.url) as writer:
         app.sweeps.run("notes")
         target = app.cleanup_policies.target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
@@ -117,18 +130,55 @@ def test_only_sql_that_can_read_other_rows_gives_up_the_single_statement(swept_p
             assert graph.single_statement == (where in own_row), where
 
 
-def test_check_names_the_grants_for_the_locks(swept_postgres: Swept) -> None:
+DELETE_ONLY = "SELECT, DELETE ON note", "SELECT ON post"
+
+
+@pytest.mark.parametrize(
+    ("path", "change", "action", "grants"),
+    [
+        pytest.param("plain", NEW_REFERENCE, "SET NULL", (), id="plain-new"),
+        pytest.param("plain", CHANGED_REFERENCE, "SET NULL", (), id="plain-changed"),
+        pytest.param("archive", CHANGED_REFERENCE, "SET NULL", ("UPDATE ON note",), id="archive"),
+        pytest.param("children", CHANGED_REFERENCE, "CASCADE", ("UPDATE ON note", "DELETE ON post"), id="children"),
+    ],
+)
+def test_role_without_update_keeps_a_row_that_comes_into_use(
+    swept_postgres: Swept, path: str, change: str, action: str, grants: tuple[str, ...]
+) -> None:
+    create_posts(swept_postgres, action)
+    race(swept_postgres, PATHS[path], change, *DELETE_ONLY, *grants)
+
+
+def test_check_recommends_the_grants_for_the_locks_without_stopping_sweeps(swept_postgres: Swept) -> None:
     swept = swept_postgres
     create_posts(swept)
-    grants = "ALL ON ALL TABLES IN SCHEMA redrive_cleanup", "SELECT, DELETE ON note", "SELECT ON post"
-    with (
-        swept.app(notes=NOTES),
-        role_url(swept, *grants) as url,
-        Redrive(swept.ledger, cleanup={"notes": {**NOTES, "database": url}}) as app,
-    ):
-        hints = [str(finding.hint) for finding in app.sweeps.check() if finding.stops]
-        assert len(hints) == 2
-        swept.do(*hints)
+    with app_with_grants(swept, NOTES, *DELETE_ONLY) as app:
+        app.sweeps.run("notes")
+        app.run(burst=True)
+        assert swept.notes() == []
+        (advice,) = (finding for finding in app.sweeps.check() if "GRANT" in str(finding.hint))
+        assert advice.is_consequence
+        swept.do(str(advice.hint))
+        assert not any("GRANT" in str(finding.hint) for finding in app.sweeps.check())
+
+
+@pytest.mark.parametrize(
+    ("hiding", "archive"),
+    [
+        ("ALTER TABLE post ENABLE ROW LEVEL SECURITY", {}),
+        ("CREATE SCHEMA private; CREATE TABLE private.pin (note_id integer)", {"archive": "30d"}),
+    ],
+    ids=["row_security", "schema"],
+)
+def test_where_can_read_tables_that_the_role_sees_only_through_a_view(
+    swept_postgres: Swept, hiding: str, archive: dict[str, str]
+) -> None:
+    swept = swept_postgres
+    create_posts(swept)
+    pins = "SELECT note_id FROM private.pin" if archive else "SELECT note FROM public_post"
+    swept.do(hiding, f"CREATE VIEW pinned AS {pins}")
+    policy = {**NOTES, **archive, "where": "id NOT IN (TABLE pinned)"}
+    with app_with_grants(swept, policy, "ALL ON note, post", "SELECT ON pinned") as app:
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == []

@@ -309,6 +309,8 @@ class Graph:
     """Whether a child's holds are matched by another kind of tenant, such as a project within an organisation."""
     has_subqueries: bool = False
     """Whether the SQL that selects rows on PostgreSQL may read other rows, directly or through a function."""
+    lacks_lock_privileges: bool = False
+    """Whether the role may not take the locks for subqueries. A second connection then repeats a batch's tests."""
     unlinked_reads: tuple[UnlinkedRead, ...] = ()
     """The tables that must have no archived rows while the policy deletes."""
     releases: Mapping[str, list[Release]] = field(default_factory=dict)
@@ -527,6 +529,11 @@ class Graph:
             or node in exempt
         ]
 
+    @property
+    def locks_for_subqueries(self) -> bool:
+        """Whether a batch locks every row that it changes, and then repeats its subqueries."""
+        return self.has_subqueries and not self.lacks_lock_privileges
+
     @cached_property
     def awaited_nodes(self) -> list[Node]:
         """The other nodes that a batch changes, if it must wait for their writers before it repeats a subquery.
@@ -534,7 +541,7 @@ class Graph:
         Otherwise a deletion or reset could wait for a transaction that makes ``where`` false, and then continue.
         """
         changed = (near for node in self.nodes for near in (*node.children, *node.updated))
-        return [node for node in changed if node not in self.locked_nodes] if self.has_subqueries else []
+        return [node for node in changed if node not in self.locked_nodes] if self.locks_for_subqueries else []
 
     @cached_property
     def rechecked_nodes(self) -> list[Node]:
@@ -596,7 +603,7 @@ class Graph:
         After waiting for a concurrent update, PostgreSQL re-evaluates conditions on the row itself but does not see
         changes to other tables. So no update may be able to change which rows of other tables matter.
         """
-        if self.has_subqueries:
+        if self.locks_for_subqueries:
             return False
         root = self.root
         is_plain_delete = (

@@ -27,7 +27,7 @@ from redrive.cleanup.catalog.links import declared_path, is_other_kind_of_tenant
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog, read_cascades
 from redrive.cleanup.catalog.releases import with_releases
-from redrive.cleanup.catalog.subqueries import has_subqueries
+from redrive.cleanup.catalog.subqueries import has_subqueries, lacks_lock_privileges
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables, displaced_tables, resolve_peer
 from redrive.cleanup.catalog.unlinked_reads import with_unlinked_reads
 from redrive.cleanup.catalog.zone_dependence import zone_independent_sql
@@ -45,6 +45,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     catalog = SchemaCatalog(db)
     catalog.check_references(policy)
     graph = with_releases(catalog, replace(build_graph(catalog, policy), cascades=cascades))
+    graph = replace(graph, lacks_lock_privileges=lacks_lock_privileges(db, graph))
     return with_unlinked_reads(catalog, with_archived_references(catalog, graph))
 
 

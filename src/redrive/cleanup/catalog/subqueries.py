@@ -1,4 +1,4 @@
-"""Find out whether the SQL with which a policy selects rows can read other rows."""
+"""Find out whether the SQL with which a policy selects rows can read other rows, and whether it can lock first."""
 
 from __future__ import annotations
 
@@ -29,6 +29,17 @@ def has_subqueries(db: Connection, graph: Graph) -> bool:
     links = (child.path[-1] for node in graph.nodes for child in (*node.children, *node.set_null))
     texts += [(link.table, link.where) for link in links if link.where]
     return any(_may_read_rows(db, table, sql) for table, sql in dict.fromkeys(texts))
+
+
+def lacks_lock_privileges(db: Connection, graph: Graph) -> bool:
+    """Return whether a policy has subqueries, but its role may not lock every row that a batch changes."""
+    if not graph.has_subqueries:
+        return False
+    needs = [(graph.root.table, name) for name in graph.key]
+    for link in (node.path[-1] for node in graph.awaited_nodes):
+        needs += [*((link.table, name) for name in link.columns), *((link.parent, name) for name in link.referred)]
+    tables = [graph.qualified_names.get(table, table) for table, _ in needs]
+    return not db.scalar(statement("can_lock_rows"), {"tables": tables, "columns": [name for _, name in needs]})
 
 
 def _may_read_rows(db: Connection, table: str, sql: str) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from sqlalchemy import Connection
+from sqlalchemy import Connection, func, select
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.catalog.archived_references import can_search_archives
@@ -19,6 +19,7 @@ from redrive.cleanup.catalog.read_tables import tables_read_by
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.table_resolution import former_names
 from redrive.cleanup.database.archive_tables import ARCHIVE
+from redrive.cleanup.database.columns import split_name
 from redrive.errors import ConfigError
 
 
@@ -54,6 +55,7 @@ def _find_unlinked_reads(catalog: SchemaCatalog, graph: Graph) -> Iterator[Unlin
         for option, sql in expressions.items()
         if sql
         for table in tables_read_by(catalog, root.table, sql)
+        if _may_look_up(catalog, table) or _is_archived(catalog, table)
     }
     if not options:
         return
@@ -70,6 +72,17 @@ def _find_unlinked_reads(catalog: SchemaCatalog, graph: Graph) -> Iterator[Unlin
         dismissal = column_name(links[0]) if table in linked else table
         remedy = f'add references = ["{line}"] or, if there is no such reference, not_references = ["{dismissal}"]'
         yield UnlinkedRead(options[table], table, (*catalog.parts(table), *former_names(catalog, table)), remedy)
+
+
+def _may_look_up(catalog: SchemaCatalog, table: str) -> bool:
+    """Return whether the role can use a table's schema. A view or function can read the table even if it cannot."""
+    schema = split_name(table)[0] if catalog.is_postgres else None
+    return schema is None or bool(catalog.db.scalar(select(func.has_schema_privilege(schema, "USAGE"))))
+
+
+def _is_archived(catalog: SchemaCatalog, table: str) -> bool:
+    records = (record for record in catalog.stored_records if record.policy.archive_us)
+    return any(catalog.overlap(node.table, table) for record in records for node in record.nodes)
 
 
 def _linked_tables(catalog: SchemaCatalog, graph: Graph, read_tables: set[str]) -> set[str]:

@@ -108,6 +108,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     if missing_privileges := privileges.find_missing_privileges(db, privileges.sweep_privileges(rows.graph)):
         yield from missing_privileges
         return
+    yield from privileges.recommended_grants(db, rows.graph)
     yield from replication.problems(db)
     yield from unlinked_read_problems(catalog, rows)
     yield from run_if_permitted(proposed_reference_problems, catalog, rows)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.graph import Graph
-from redrive.cleanup.checks.hold_check import Problem
+from redrive.cleanup.checks.hold_check import Problem, consequence
 from redrive.cleanup.database import archive_tables
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.tables import HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, statement
@@ -87,10 +88,30 @@ def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
         if link.cleared:
             yield RequiredPrivilege(link.table, "SELECT", "clear references", link.columns)
             yield RequiredPrivilege(link.table, "UPDATE", "clear references", link.cleared)
-    yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
-    for node in graph.awaited_nodes:
-        yield RequiredPrivilege(node.table, "SELECT", "lock rows", node.path[-1].columns)
+    yield from _lock_privileges(graph)
     yield from _record_privileges(graph)
+
+
+def recommended_grants(db: Connection, graph: Graph) -> Iterator[Problem]:
+    """Recommend the grants with which a batch locks its rows before it repeats subqueries. Sweeps run without them."""
+    if graph.lacks_lock_privileges:
+        missing = find_missing_privileges(db, _lock_privileges(replace(graph, lacks_lock_privileges=False)))
+        effect = (
+            "each batch uses a second connection to test where again"
+            if graph.policy.function is None
+            else "where is not tested again if the policy's function waits for a referring row"
+        )
+        yield consequence(
+            f"this role cannot lock every row that a batch changes, so {effect}",
+            "; ".join(str(grant) for _, _, grant in missing) or "sweep as a role that bypasses row-level security",
+        )
+
+
+def _lock_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
+    yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
+    for link in (node.path[-1] for node in graph.awaited_nodes):
+        yield RequiredPrivilege(link.table, "SELECT", "lock rows", link.columns)
+        yield RequiredPrivilege(link.parent, "SELECT", "lock rows", link.referred)
 
 
 def _record_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:

@@ -21,6 +21,7 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Key, Place, Scope
 from redrive.cleanup.selection.locks import ChildrenChanged, LateRows
 from redrive.cleanup.selection.rows import Asked, Rows, key_text, row_key
+from redrive.cleanup.selection.target import second_transaction
 from redrive.errors import ConfigError
 
 MAX_RESTARTS: Final = 2
@@ -62,8 +63,12 @@ def first_statement(
 
 
 def _is_one_statement(rows: Rows) -> bool:
-    """Return whether the first statement deletes the rows. An archive must first copy the references that it resets."""
-    return rows.graph.single_statement and not (tables_for(rows.policy) and rows.graph.nullified)
+    """Return whether the first statement deletes the rows.
+
+    An archive must first copy the references that it resets, and a second connection needs the keys to test them.
+    """
+    graph = rows.graph
+    return graph.single_statement and not (graph.lacks_lock_privileges or (tables_for(rows.policy) and graph.nullified))
 
 
 def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Asked]:
@@ -72,6 +77,7 @@ def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Ask
     yield first_statement(db, rows, rows.policy, scope, 0)
     if graph.is_postgres and not graph.single_statement:
         yield from ((lock, parameters) for lock in rows.row_locks.initial)
+    if graph.is_postgres and (graph.lacks_lock_privileges or not graph.single_statement):
         yield rows.removable_keys_query(scope, keys=[])
     if rows.policy.function is not None:
         return
@@ -171,13 +177,18 @@ def _remove_with_children(
 
     If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
     """
-    if not (rows.child_deletions or rows.graph.root.set_null or (archiver and rows.graph.nullified)):
+    graph = rows.graph
+    if not (
+        rows.child_deletions or graph.root.set_null or (archiver and graph.nullified) or graph.lacks_lock_privileges
+    ):
         return _remove_roots(db, rows, scope, keys, archiver), 0
     restarts = 0
     while keys:
         try:
             with db.begin_nested() as savepoint:
                 removed_keys, child_count = _try_removal(db, rows, scope, keys, archiver)
+                if graph.lacks_lock_privileges and len(removed_keys) >= len(keys):
+                    removed_keys = _retest_removed(db, rows, scope, keys)
                 if len(removed_keys) >= len(keys):
                     return removed_keys, child_count
                 savepoint.rollback()
@@ -187,6 +198,16 @@ def _remove_with_children(
             if keys and restarts > MAX_RESTARTS:
                 raise
     return [], 0
+
+
+def _retest_removed(db: Connection, rows: Rows, scope: Scope, keys: list[Key]) -> list[Key]:
+    """Return those ``keys`` that were removable when their uncommitted removal had acquired all its row locks.
+
+    Removing a row locks it without the UPDATE privilege, but hides it and its references from this transaction.
+    Another connection still sees them, together with all that was committed while the removal waited.
+    """
+    with second_transaction(db, rows.policy) as other:
+        return _fetch_keys(other, rows.removable_keys_query(scope, keys=keys))
 
 
 def _try_removal(

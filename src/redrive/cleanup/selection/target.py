@@ -245,6 +245,14 @@ class SweptDatabase:
             begin()
 
 
+@contextmanager
+def second_transaction(db: Connection, policy: RetentionPolicy) -> Iterator[Connection]:
+    """Open a transaction on another connection to a PostgreSQL database, which does not see the changes of ``db``."""
+    with db.engine.connect() as other:
+        SweptDatabase._begin_transaction(other, policy.lock_timeout, policy.statement_timeout, IDLE_TIMEOUT_MS)
+        yield other
+
+
 class SweptDatabases:
     """The databases of an application's policies. ``ledger`` returns the ledger's URL, which is the default."""
 

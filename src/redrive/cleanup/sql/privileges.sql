@@ -26,6 +26,16 @@ WHERE NOT granted AND coalesce(
     nspname IN ({search_path}))
 ORDER BY need.number, needed.number
 
+-- name: can_lock_rows (postgres)
+-- Whether the role can lock rows of each of the qualified :tables, and select them by the matching one of :columns.
+SELECT bool_and(
+    has_schema_privilege(space.oid, 'USAGE') AND has_any_column_privilege(class.oid, 'UPDATE')
+    AND has_column_privilege(class.oid, column_name, 'SELECT') AND NOT row_security_active(class.oid))
+FROM pg_class AS class
+JOIN pg_namespace AS space ON space.oid = relnamespace
+JOIN unnest(CAST(:tables AS text[]), CAST(:columns AS text[])) AS need (table_name, column_name)
+    ON table_name = nspname || '.' || relname
+
 -- name: search_path (postgres)
 -- A fragment: the schemas in the search_path setting. Unlike current_schemas, it includes those without USAGE.
 -- As in PostgreSQL's SplitIdentifierString, a quoted name may contain commas and doubled quotes, other names fold to
