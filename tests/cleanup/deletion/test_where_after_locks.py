@@ -182,3 +182,21 @@ def test_where_can_read_tables_that_the_role_sees_only_through_a_view(
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == []
+
+
+def test_role_needs_no_access_to_the_schema_of_another_policy(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    create_posts(swept, "NO ACTION")
+    swept.do("""
+        CREATE SCHEMA private;
+        CREATE TABLE private.thread (id integer PRIMARY KEY, at timestamptz);
+        ALTER TABLE post ADD thread integer REFERENCES private.thread ON DELETE CASCADE""")
+    notes = {**POLICY, "holds": False}
+    policies = {"notes": notes, "threads": {**notes, "table": "private.thread", "tenant": False, "where": "id > 0"}}
+    grants = "ALL ON ALL TABLES IN SCHEMA redrive_cleanup", "ALL ON note", "SELECT ON post"
+    with swept.app(**policies), role_url(swept, *grants) as url:
+        cleanup = {name: {**policy, "database": url} for name, policy in policies.items()}
+        with Redrive(swept.ledger, cleanup=cleanup) as app:
+            app.sweeps.run("notes")
+            app.run(burst=True)
+    assert swept.notes() == [1]

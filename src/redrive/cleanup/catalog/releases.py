@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from sqlalchemy.exc import ProgrammingError
+
 from redrive.cleanup.catalog.graph import Graph, Release, TableLink
 from redrive.cleanup.catalog.links import declared_path, lineages, tenant_path
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -33,7 +35,8 @@ def with_releases(catalog: SchemaCatalog, graph: Graph) -> Graph:
     for policy in policies:
         if referrers.isdisjoint(deleted[policy.name]):
             continue
-        with suppress(ConfigError):  # that policy's own check reports it
+        # That policy's own check reports its faults, and its role may use schemas that this one cannot.
+        with suppress(ConfigError, ProgrammingError), catalog.db.begin_nested():
             root, tenant = catalog.canonical_name(policy.table), tenant_path(catalog, policy)
             check_expiry(catalog, root, policy)
             is_mutual = own.name in _blocking_policies(catalog, policy.name, deleted)
