@@ -131,7 +131,7 @@ def test_sweep_skips_rows_with_a_null_tenant_and_still_deletes_the_others(swept:
         "CREATE INDEX letter_age ON letter (tenant, at, id)",
         f"INSERT INTO letter VALUES (1, NULL, '{OLD}'), (2, 'acme', '{OLD}')",
     )
-    assert swept.sweep(letters={**NOTES, "table": "letter"}) == {"acme": "done"}
+    assert swept.sweep(letters={**NOTES, "table": "letter"}) == {"acme": "done", "redrive.no-tenant": "blocked"}
     assert swept.notes("letter") == [1]
 
 
