@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.alerts.rig import survey_after
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
+from tests.support.cli_rig import ok
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
@@ -200,3 +203,15 @@ def test_alert_names_both_lines(swept: Swept) -> None:
             survey_after(app, clock, "1m")
         app.run(burst=True)
     assert any(DECLARATION in summary and 'not_references = ["conversations"]' in summary for summary in notices)
+
+
+@pytest.mark.slow
+def test_plan_reports_the_refusal_and_does_not_suggest_a_run(swept: Swept, tmp_path: Path) -> None:
+    with swept.app(conversations=CONVERSATIONS, contacts=CONTACTS) as app:
+        assert app.sweeps.impact("contacts").refusal is None
+        run_sweep(app, "conversations")
+    config, options = tmp_path / "redrive.toml", CONTACTS | {"database": swept.url}
+    config.write_text("[cleanup.contacts]\n" + "".join(f"{name} = {json.dumps(options[name])}\n" for name in options))
+    result = ok("sweep", "plan", "contacts", "--ledger", swept.ledger, "--config", str(config), "-o", "table")
+    assert DECLARATION in result.err
+    assert "sweep run" not in result.out + result.err

@@ -20,6 +20,7 @@ from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.restores.restore_rehearsal import rehearse_restore
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError, InvalidInput
+from redrive.process.dry_run import dry_run
 
 pytestmark = pytest.mark.promise("sweep-declared-references")
 
@@ -77,6 +78,9 @@ def test_removed_reference_protects_archives_until_it_is_forgotten(swept: Swept,
         run_sweep(app, "contacts")
         assert swept.notes("contacts") == [1, 2]
         assert any("--forget conversations" in (finding.hint or "") for finding in app.sweeps.check("contacts"))
+        with dry_run() as preview:
+            script = app.sweeps.install_sql(forget=["conversations"])
+        assert all("conversations.contact_id" in text for text in (script, str(preview.changes)))
         app.sweeps.install(forget=["conversations"])
     swept.sweep(contacts=CONTACTS)
     assert swept.notes("contacts") == []

@@ -136,3 +136,17 @@ def test_output_stays_short_for_a_tenants_table_with_74_children(swept: Swept) -
         ({"table": t, "column": "account_id"} for t in tables), key=str
     )
     assert len(policy["references"]) == 74 + 73
+
+
+def test_draft_points_out_narrower_holds_and_kept_children(swept: Swept) -> None:
+    create_tables(
+        swept,
+        accounts=f"created_at {swept.time} NOT NULL",
+        events="account_id INTEGER",
+        legal_holds="account_id INTEGER NOT NULL, conversation_id INTEGER, placed_by_id INTEGER",
+    )
+    with Redrive(swept.ledger) as app:
+        text = app.sweeps.suggest("accounts", database=swept.url)
+    assert "where" not in tomllib.loads(text)["cleanup"]["accounts"]["holds"]
+    assert '#   where = "conversation_id IS NULL"' in text.splitlines()
+    assert re.search("REVIEW.*set_null", text)

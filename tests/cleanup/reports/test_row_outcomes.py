@@ -25,7 +25,7 @@ from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import DAY
-from redrive.errors import InvalidInput
+from redrive.errors import ConfigError, InvalidInput
 from redrive.testing.clock import Clock
 
 pytestmark = pytest.mark.slow
@@ -265,3 +265,50 @@ def test_report_counts_only_the_orphans_of_late_writers(swept: Swept, monkeypatc
             view = app.sweeps.show(sweep)
             assert (view.orphans, view.is_complete) == ({"line": 2, "mark": 1}, True)
         assert list(view.describe_remainder()) == ["orphans"]
+
+
+def inheriting_policies(swept: Swept, holds: dict[str, Any], tenant: Any = "tenant") -> dict[str, dict[str, Any]]:
+    """Create accounts 5 and 6, an expired note of each, and two expired notes without an account."""
+    notes = create(swept, "note", tenant="INTEGER") | {"holds": False, "archive": "30d", "without_tenant": "sweep"}
+    accounts = create(swept, "account", ", held BOOLEAN") | {"tenant": "id", "holds": holds, "enabled": False}
+    swept.do(
+        "CREATE UNIQUE INDEX account_name ON account (tenant)",
+        "CREATE TABLE hold (account INTEGER, released TIMESTAMP)",
+        f"INSERT INTO account VALUES (5, 'five', {RECENT}, false), (6, 'six', {RECENT}, false)",
+        f"INSERT INTO note VALUES (1, NULL, {OLD}), (2, NULL, {OLD}), (5, 5, {OLD}), (6, 6, {OLD})",
+    )
+    return {"notes": notes | {"tenant": tenant, "references": ["note.tenant -> account"]}, "accounts": accounts}
+
+
+@pytest.mark.parametrize(
+    ("option", "tenant"),
+    [("object", "tenant"), ("tenant", "tenant"), ("object", {"via": "tenant", "column": "tenant"})],
+)
+def test_inherited_hold_on_a_tenant_keeps_live_and_archived_rows_without_a_tenant(
+    swept: Swept, option: str, tenant: Any
+) -> None:
+    policies = inheriting_policies(swept, {"table": "hold", option: "account", "released": "released"}, tenant)
+    swept.do("INSERT INTO hold VALUES (5, NULL)")
+    with swept.app(**policies) as app:
+        graph = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph
+        assert ("hold", None) in [(guard.table, guard.tenant) for guard in graph.guards]
+        assert app.sweeps.impact("notes").held == 3
+        view = app.sweeps.show(run_sweep(app))
+        assert (swept.notes(), view.held, view.stuck) == ([1, 2, 5], 3, 0)
+
+        swept.do(f"UPDATE hold SET released = {OLD}")
+        sweep = app.sweeps.run("notes", AT + timedelta(seconds=1)).id
+        app.run(burst=True)
+        assert swept.notes() == []
+
+        swept.do("INSERT INTO hold VALUES (5, NULL)")
+        end_undo_period(swept)
+        upkeep(app)
+        assert app.sweeps.restore(sweep, tenant=NO_TENANT, reason="needed").restored == 2
+
+
+def test_rows_without_a_tenant_are_not_swept_if_a_flag_can_hold_a_tenant(swept: Swept) -> None:
+    with pytest.raises(ConfigError) as refusal, swept.app(**inheriting_policies(swept, {"column": "held"})) as app:
+        run_sweep(app)
+    assert "without_tenant" in f"{refusal.value.param} {refusal.value.hint}"
+    assert swept.notes() == [1, 2, 5, 6]

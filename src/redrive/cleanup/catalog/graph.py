@@ -317,6 +317,17 @@ class Graph:
     """The policies that delete the rows whose references block a deletion, by those rows' table."""
     may_lack_tenant: bool = False
     """Whether the schema allows a swept row to have no tenant."""
+    has_tenant_table: bool = False
+    """Whether ``via`` leads to a table with one row for each tenant."""
+
+    def is_whole_tenant(self, owner: Owner) -> bool:
+        """Return whether an owner is the tenant's own row, or owns that row."""
+        tenant = self.tenant
+        return tenant is not None and any(
+            link.columns == (tenant.column,) or (self.has_tenant_table and link.parent == tenant.links[-1].parent)
+            for step in owner.path
+            for link in step.links
+        )
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""

@@ -196,6 +196,7 @@ class _Builder:
             altered_tables=tuple(self._altered_tables),
             has_own_child_tenants=self._has_own_child_tenants,
             may_lack_tenant=self._may_lack_tenant(root.table),
+            has_tenant_table=self._has_tenant_table(),
             server_zones=catalog.server_zones,
             hold_timezones={
                 holds: tuple(sorted(zones, key=str)) for holds, zones in self._hold_timezones.items() if any(zones)
@@ -203,8 +204,14 @@ class _Builder:
             has_row_addresses=catalog.has_row_addresses(root.table),
             has_small_hold_tables=bool(hold_tables) and all(map(catalog.is_small, hold_tables)),
         )
+        if policy.sweeps_without_tenant and graph.may_lack_tenant:
+            _refuse_tenant_flags(graph)
         graph = replace(graph, has_subqueries=has_subqueries(catalog.db, graph))
         return replace(graph, zone_independent_sql=zone_independent_sql(catalog.db, graph))
+
+    def _has_tenant_table(self) -> bool:
+        path = self._tenant
+        return bool(path and path.links and self._catalog.is_unique(path.links[-1].parent, (path.column,)))
 
     def _may_lack_tenant(self, table: str) -> bool:
         """Return whether a column on the way to the tenant can be NULL, or can refer to a missing row."""
@@ -526,6 +533,18 @@ class _Builder:
     def _tenant_of(self, node: Node) -> TenantPath | None:
         """Return the path from a node's rows to the batch's tenant."""
         return self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
+
+
+def _refuse_tenant_flags(graph: Graph) -> None:
+    """Refuse to sweep rows without a tenant if a flag can hold a whole tenant. No guard makes setting a flag wait."""
+    for owner in filter(graph.is_whole_tenant, graph.root.owners):
+        if any(isinstance(protection.holds, RowHold) for protection in owner.protections):
+            raise ConfigError(
+                f"a hold flag on {owner.table} can hold a whole tenant, but cannot protect the rows of"
+                f" {graph.root.table} that have no tenant",
+                param="without_tenant",
+                hint=f'set without_tenant = "ignore", or keep the holds on {owner.table} in a hold table',
+            )
 
 
 def _incoming_link(node: Node, key: ForeignKey) -> TableLink:

@@ -120,6 +120,11 @@ class _Draft:
                 "them and clear the reference. Until then, a foreign key or declared reference "
                 "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
             )
+            if '"set_null"' in _to_toml(children):
+                self._add_comment(
+                    "REVIEW: set_null is drafted for nullable columns, so those rows are KEPT. "
+                    "To delete them instead, remove action from their entry."
+                )
             self._lines += ["children = [", *(f"  # {_to_toml(child)}," for child in children), "]"]
         self._suggest_references()
         self._list_consequences(name)
@@ -204,6 +209,8 @@ class _Draft:
         sources = [self._hold_column(name) for name in matching_names(self._columns, HOLD)]
         tables = {table: self._hold_table(table) for table in self._hold_tables}
         sources += filter(None, tables.values())
+        for source in filter(None, tables.values()):
+            self._review_narrower_holds(source)
         value = _one_or_list(sources) if sources else False
         unclear_sources = [table for table, source in tables.items() if source is None]
         for owner in ancestors(self._catalog, [self._table])[1:]:
@@ -227,6 +234,26 @@ class _Draft:
                 False,
                 'No legal holds were recognised on this table. For a flag, use { column = "legal_hold" }.',
             )
+
+    def _review_narrower_holds(self, source: dict[str, Any]) -> None:
+        """Point out a hold table's other nullable references, which may limit a hold to a part of the swept row."""
+        catalog, table, columns = self._catalog, source["table"], source["object"]
+        used = {
+            *([columns] if isinstance(columns, str) else columns),
+            source.get("tenant"),
+            *catalog.primary_key(table),
+        }
+        keys = {name for key in catalog.of(table) for name in key.columns}
+        optional = [name for name in catalog.columns(table) if name not in used | catalog.not_null_columns(table)]
+        references = [name for name in optional if name in keys or matching_names([name], ".+_(id|uuid)")]
+        others = matching_names(references, r"(.*_)?by(_.*)?", *_TENANT_PATTERNS)
+        if objects := [name for name in references if name not in others]:
+            where = " AND ".join(f"{self._quote(name)} IS NULL" for name in objects)
+            self._add_comment(
+                f"REVIEW: a hold in {table} with {' or '.join(objects)} set also holds the whole row of {self._table}. "
+                "If such a hold covers only that object, and another policy declares it, add to this hold source:"
+            )
+            self._lines.append(f"#   where = {_to_toml(where)}")
 
     def _hold_column(self, name: str) -> dict[str, Any]:
         """Describe a hold on the row. A time is read as the start of the hold, unless it is named like an end."""

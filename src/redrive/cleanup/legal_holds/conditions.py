@@ -125,6 +125,7 @@ class Conditions:
         for node in nodes:
             row = self._row_of(node)
             tests += [self._any_descendant(node, row, has_open_hold(node, source, row)) for source in node.protections]
+            tests += [test for _, _, test in self._live_tenantless_tests(node)]
         if origins := [self._origin(node) for node in nodes if node.owners]:
             tests.append(any_held_owner(self._graph, origins, has_open_hold))
         return or_(*tests)
@@ -135,15 +136,21 @@ class Conditions:
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
         return table.alias() if hides_root else table
 
-    def _add_node_tests(self, node: Node) -> None:
-        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
-        row = self._row_of(node)
+    def _add_hold_tests(self, node: Node, row: FromClause) -> None:
         for protection in node.protections:
             tests = self._held(node, protection, row)
             if node.path:
                 tests = [self._any_descendant(node, row, or_(*tests))]
             self.held += tests
             self._direct_sources.append((node, protection, or_(*tests)))
+        for owner, protection, test in self._live_tenantless_tests(node):
+            self.held.append(test)
+            self._direct_sources.append((owner, protection, test))
+
+    def _add_node_tests(self, node: Node) -> None:
+        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
+        row = self._row_of(node)
+        self._add_hold_tests(node, row)
         if node.retentions:
             self.blocked.append((node.table, self._any_descendant(node, row, self._is_retained(node, row))))
         for link in (child.path[-1] for child in (*node.children, *node.set_null)):
@@ -164,6 +171,24 @@ class Conditions:
                 test = has_archived_referrer(self._graph, archive, link, row)
                 self.blocked.append((f"archived {link.table}", self._any_descendant(node, row, test)))
 
+    def _tenantless_tests(self, node: Node) -> Iterator[tuple[Owner, Protection, Test]]:
+        """Yield the tests that the batch has no tenant, and an inherited source holds a whole tenant.
+
+        Such rows may have been that tenant's, but have lost the reference by which they would inherit its hold.
+        """
+        sources = {
+            (owner.table, protection, self._graph.is_whole_tenant(owner)): owner
+            for owner in (node.owners if self._graph.tenant else ())
+            for protection in owner.protections
+            if isinstance(protection.holds, Holds)
+        }
+        for (_, protection, _), owner in sources.items():
+            yield owner, protection, and_(self.tenant.is_(None), holds.any_tenant_held(self._graph, owner, protection))
+
+    def _live_tenantless_tests(self, node: Node) -> Iterator[tuple[Owner, Protection, Test]]:
+        for owner, protection, test in self._tenantless_tests(node) if self._graph.policy.sweeps_without_tenant else ():
+            yield owner, protection, self._any_descendant(node, self._row_of(node), test)
+
     def archived_row_tests(self, node: Node, row: FromClause, unknown_columns: set[str]) -> Iterator[Test]:
         """Yield the SQL conditions under which an archived row of ``node`` is held, directly or through a live owner.
 
@@ -180,6 +205,7 @@ class Conditions:
             # The sweep has already compared the row's tenant with the batch's.
             for test in self._held(node, replace(protection, holds=source, same_tenant=None), row):
                 yield and_(applies, test)
+        yield from (test for _, _, test in self._tenantless_tests(node))
         if node.owners:
             yield any_held_owner(self._graph, [WalkOrigin(row, sa.select().correlate(row), node.owners)], self.is_held)
 

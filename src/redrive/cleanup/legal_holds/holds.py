@@ -58,6 +58,19 @@ def held(
     return tests
 
 
+def any_tenant_held(graph: Graph, owner: Owner, protection: Protection) -> ColumnElement[bool]:
+    """Test whether an owner's hold table has an open hold on any whole tenant."""
+    holds = protection.holds
+    assert isinstance(holds, Holds)
+    active_holds = open_holds(graph, holds, protection.unit)
+    if graph.is_whole_tenant(owner):
+        return any_row(active_holds)
+    tenant_columns = {path.column for path in (graph.tenant, protection.tenant) if path} | {protection.same_tenant}
+    pairs = zip(as_tuple(holds.object), protection.names, strict=True)
+    objects = (column for column, name in pairs if column != holds.tenant and name not in tenant_columns)
+    return any_row(active_holds, *(active_holds.c[column].is_(None) for column in objects))
+
+
 def has_hold_flag(
     hold: RowHold, rows: sa.FromClause, unit: str | None, graph: Graph | None = None
 ) -> ColumnElement[bool]:

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.periods import find_invalid_periods, name_tenants
+from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive, require_references
 from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.legal_holds.conditions import Test
 from redrive.cleanup.policies.policy import RetentionPolicy
@@ -87,6 +88,8 @@ class Impact(Record):
     """The blocked rows that time will not release, by the table that blocks them. The other blocked rows wait."""
     without_tenant: int = 0
     """Expired rows that are stuck because they have no tenant, and the policy neither sweeps nor ignores them."""
+    refusal: str | None = None
+    """Set if the sweep would be refused, because the policy reads an archived table without a known reference."""
 
 
 class _TenantLoss(NamedTuple):
@@ -119,7 +122,16 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         over_limit_tenants=waiting_tenants,
         stuck_by=count_stuck(db, rows, totals.blocked_scopes, totals.counts),
         without_tenant=0 if policy.without_tenant else rows.count_without_tenant(db, cutoff_at),
+        refusal=_find_refusal(db, rows),
     )
+
+
+def _find_refusal(db: Connection, rows: Rows) -> str | None:
+    try:
+        require_references(db, rows.graph)
+    except UnprotectedArchive as exc:
+        return exc.message
+    return None
 
 
 def _table_impact(table: str, affected: int, total: int) -> TableImpact:

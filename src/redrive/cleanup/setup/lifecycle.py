@@ -90,6 +90,9 @@ class Lifecycle:
 
         script = self._build_script(plan, or_default=bool(forget))
         describe_change(*(f"end a legal hold source: {source}" for change in changes for source in change.retired))
+        describe_change(
+            *(f"end a declared reference: {link}" for change in changes for link in change.ended_references)
+        )
         _warn_if_unmatched(forget, changes)
         return script
 
@@ -139,6 +142,7 @@ class Lifecycle:
             if change.dump_warning:
                 comments.append(f"Warning: {change.dump_warning}")
             comments += [f"They end a legal hold source: {source}" for source in change.retired]
+            comments += [f"They end a declared reference: {reference}" for reference in change.ended_references]
             header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
             sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
         return "\n".join(sections)

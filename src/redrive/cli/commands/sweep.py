@@ -112,7 +112,9 @@ def plan(
         f"{describe_cutoff(impact)}{describe_held(held)}; nothing was deleted",
         style="bold",
     )
-    if removable and session.selected_tenant is None:
+    if impact.refusal:
+        session.out.warn(f"the sweep would be refused: {impact.refusal}")
+    elif removable and session.selected_tenant is None:
         at_option = "" if at is None else f" --at {shlex.quote(at)}"
         session.out.note(f"to start the sweep, run: redrive sweep run {impact.policy}{at_option}")
     return 0
