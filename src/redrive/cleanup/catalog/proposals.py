@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from functools import cache
-from importlib.resources import files
 from typing import Final, NamedTuple
 
 from redrive.cleanup.catalog.graph import TableLink
@@ -15,6 +13,7 @@ from redrive.cleanup.database.columns import quote_table, split_name
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.policies.naming import table_spellings, to_snake_case
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.ledger.sqlite import migrate
 
 _REFERENCE_NAME: Final = re.compile(r"(\w+?)(?:_ptr)?_(?:id|uuid)")
 """Django's multi-table inheritance adds ``_ptr``."""
@@ -82,22 +81,14 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     rows = catalog.db.execute(statement("neighbouring_columns", dialect_of(catalog.db)), {"name": quote_table(table)})
     families = {(row.table_name.replace('"', ""), row.name): row.family for row in rows}
     tables = {name for name, _ in families if not split_name(name)[1].startswith("redrive_")}
-    if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:
-        tables -= _sqlite_ledger_tables()
+    if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:  # a ledger shares the file
+        tables -= migrate.names(migrate.migrations()[-1].version)
     names, referrers = _TableNames(sorted(tables)), defaultdict(list)
     for referrer, column in families:
         if referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}"):
             for parent in names.referred_by(referrer, column):
                 referrers[parent].append((referrer, column))
     return _Neighbourhood(families, dict(referrers))
-
-
-@cache
-def _sqlite_ledger_tables() -> frozenset[str]:
-    """Return the tables of a ledger, which may share its file with the application's."""
-    migrations = (files("redrive.ledger.sqlite") / "migrations").iterdir()
-    scripts = (path.read_text(encoding="utf-8") for path in migrations if path.name.endswith(".sql"))
-    return frozenset(re.findall(r"CREATE TABLE (\w+)", "\n".join(scripts)))
 
 
 class _TableNames:

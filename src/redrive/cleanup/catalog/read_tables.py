@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.columns import quote_table
-from redrive.cleanup.database.tables import statement, temporary_setting
+from redrive.cleanup.database.tables import compose, statement, temporary_setting
 from redrive.cleanup.policies.policy import last_name
 
 _VERBATIM: Final = {"no_parameters": True}
@@ -21,7 +21,7 @@ def tables_read_by(catalog: SchemaCatalog, table: str, sql: str) -> set[str]:
 
     ``table`` is among them only if the expression reads it again. A partition is reported as its whole table.
     """
-    query = f"SELECT ({sql}\n) FROM {quote_table(catalog.qualified_names.get(table, table))}"  # noqa: S608
+    query = compose("expression_query", expression=sql, table=quote_table(catalog.qualified_names.get(table, table)))
     names = _postgres_tables(catalog, query) if catalog.is_postgres else _sqlite_tables(catalog, table, query)
     return {catalog.whole_table(name) for name in names if catalog.has_table(name)}
 

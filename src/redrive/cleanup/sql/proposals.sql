@@ -33,3 +33,8 @@ WHERE lower(relname) = ANY(CAST(:names AS text[])) AND relkind IN ('v', 'm')
 
 -- name: root_pages (sqlite)
 SELECT rootpage, tbl_name FROM sqlite_master WHERE rootpage > 0
+
+-- name: expression_query
+-- The line break ends a comment at the end of the expression.
+SELECT ({expression}
+) FROM {table}
