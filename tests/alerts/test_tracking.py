@@ -209,7 +209,7 @@ def test_stored_state_has_only_the_fields_that_0_9_0_can_read(timeline):
     assert alert.keys() == {"opened_at", "notified_at", "is_confirmed", "death_times", "dead_examples"}
     assert condition.keys() == {
         *("key", "first_seen_at", "resolve_after_us", "since_at", "missing_since", "harm_found_at", "alert_id"),
-        *("has_returned", "explanation", "victim", "scopes", "examples", "example_scopes", "last_died_at"),
+        *("has_returned", "victim", "scopes", "examples", "example_scopes", "last_died_at"),
     }
 
 
