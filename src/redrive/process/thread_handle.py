@@ -43,10 +43,10 @@ class ThreadHandle:
 
     def cpu_s(self) -> float:
         """Return the CPU seconds that the thread has used, or 0 if that is unknown."""
-        with contextlib.suppress(OSError):  # the thread has exited
-            if self._cpu_clock is not None:
-                return time.clock_gettime(self._cpu_clock)
-        return 0.0
+        try:
+            return 0.0 if self._cpu_clock is None else time.clock_gettime(self._cpu_clock)
+        except OSError:  # the thread has exited
+            return 0.0
 
     def throw(self, error: type[BaseException]) -> None:
         """Raise ``error`` in the thread when it next runs Python code. Only a greenlet's blocking call is cut short."""
