@@ -13,7 +13,6 @@ from redrive.cleanup.database.columns import quote_table, split_name
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.policies.naming import table_spellings, to_snake_case
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.ledger.sqlite import migrate
 
 _REFERENCE_NAME: Final = re.compile(r"(\w+?)(?:_ptr)?_(?:id|uuid)")
 """Django's multi-table inheritance adds ``_ptr``."""
@@ -82,6 +81,8 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     families = {(row.table_name.replace('"', ""), row.name): row.family for row in rows}
     tables = {name for name, _ in families if not split_name(name)[1].startswith("redrive_")}
     if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:  # a ledger shares the file
+        from redrive.ledger.sqlite import migrate
+
         tables -= migrate.names(migrate.migrations()[-1].version)
     names, referrers = _TableNames(sorted(tables)), defaultdict(list)
     for referrer, column in families:
