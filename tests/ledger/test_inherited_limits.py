@@ -208,6 +208,32 @@ def test_throttled_work_is_explained_and_is_neither_startable_nor_an_incident(ha
     assert str(template) in str(insight.why(tenant="acme").as_dict())
 
 
+@pytest.mark.parametrize("limit", [{"concurrency": 2}, {"rate": "2/s"}], ids=["concurrency", "rate"])
+@pytest.mark.parametrize("handler", [None, "job"])
+def test_limit_is_named_between_two_attempts(harness, queue, limits, limit, handler):
+    template = Gate.for_tenant("*", handler=handler)
+    limits.set(template, **limit)
+    add(queue, 6, "acme", "default")
+    queue.take(4)
+    harness.pass_time(SECOND)
+    insight = Insight(harness.ledger)
+    assert str(template) in insight.why(tenant="acme").text
+    assert str(template) not in insight.why(tenant="default").text
+
+
+def test_expiry_behind_an_inherited_limit_is_an_incident(harness, queue, limits):
+    limits.set(EACH_TENANT, rate="1/d")
+    for key in "abc":
+        harness.enqueue(key, tenant="acme", destination="")
+    assert len(queue.take()) == 1
+    assert claim_all(queue) == []
+    harness.pass_time(POLICY.max_age + SECOND)
+    harness.reap()
+    (blocker,) = Insight(harness.ledger).health().problems
+    assert (blocker.code, blocker.severity) == (BlockerCode.DEAD_LETTERS, BlockerSeverity.INCIDENT)
+    assert blocker.waiting == Count(2)
+
+
 def test_first_ceiling_is_refused_beside_an_older_worker(harness, limits):
     harness.change("UPDATE @worker SET version = '0.9.0'")
     for gate in (EACH_TENANT, EACH_DESTINATION, Gate.for_tenant("acme", handler="job")):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,7 +21,7 @@ from redrive.insight.health.wording import format_relative_time as format_relati
 from redrive.insight.health.wording import format_time as format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.gates import GateView, gates_for_delivery
 from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span
@@ -28,6 +29,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 from redrive.ledger.stats.load import MAX_WORKERS, webhook_slots
 from redrive.ledger.tables.history import BY_OPERATOR
+from redrive.ledger.tables.pools import pool_of
 from redrive.ledger.tx import Tx
 
 _MAX_AHEAD: Final = 1_000
@@ -250,7 +252,17 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
             text += f"; {running:,} attempts are running, and workers have {separate_slots:,} webhook slots"
     elif slots and running >= slots:
         text += f"; all {slots:,} slots are busy"
-    return StateReason("in_line", text, view.available_at)
+    return StateReason("in_line", "; ".join([text, *_limit_texts(tx, now, seq, view, names)]), view.available_at)
+
+
+def _limit_texts(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> Iterator[str]:
+    """Name the limits that pace a queue. With short attempts, even a busy limit often has a free token or place."""
+    for limits in gates_for_delivery(tx, now, view.handler, view.destination, view.tenant, pool_of(tx, seq)):
+        amounts = {"rate": limits.rate, "concurrency": f"{limits.concurrency} at once" if limits.concurrency else None}
+        for name, amount in amounts.items():
+            if amount is not None:
+                source = f" (inherited from {limits.gate.template})" if name in limits.inherited else ""
+                yield f"{names.gate(limits.gate)} is limited to {amount}{source}"
 
 
 # --- running and finished deliveries -----------------------------------------------------------------
