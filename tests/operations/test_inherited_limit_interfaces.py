@@ -79,6 +79,19 @@ def test_cli_shows_inheritance_and_exemption(rig):
             assert (gold["exempt"], gold["inherited"]) == expected
 
 
+@pytest.mark.parametrize("scope", ["--tenant acme", "--handler export --tenant acme", "--destination portal"])
+def test_clearing_an_inherited_limit_gives_the_command_that_lifts_it(rig, scope):
+    rig.destination("portal")
+    enqueue(rig, "acme")
+    for template in (EACH_TENANT, EACH_EXPORTER, EACH_DESTINATION):
+        rig.app.limits.set(template, concurrency=1)
+    error = run("limit", "clear", *scope.split(), "-o", "json").error
+    assert error["code"] == "not_found"
+    ok(*shlex.split(error["hint"].partition("redrive ")[2]))
+    assert Limit(exempt=True) in own_limits(rig).values()
+    ok("limit", "clear", *scope.split())
+
+
 @pytest.mark.parametrize("scope", ["--tenant *", "--destination *", "--handler export --tenant gold"])
 def test_scope_that_only_has_limits_cannot_be_paused_unblocked_or_explained(rig, scope):
     enqueue(rig, "gold")
@@ -267,6 +280,7 @@ def test_listings_hide_stored_names_while_inherited_limits_are_in_use(rig):
 
 def test_mistaken_scopes_and_rates_are_answered_with_the_right_form(rig, tmp_path):
     assert "wildcard" in ok("limit", "set", "--tenant", "free-*", "--concurrency", "1").err
+    assert "wildcard" in ok("limit", "set", "--credential", "*", "--concurrency", "1").err
     with pytest.raises(InvalidInput, match="10/s"):
         rig.app.limits.set(GOLD, rate=20)
     gate = {"kind": "handler", "name": "export", "tenant": "*"}

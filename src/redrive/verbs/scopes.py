@@ -91,6 +91,8 @@ def _report_unknown(context: VerbContext, gate: Gate, similar_name: str | None, 
     suggestion = "" if similar_name is None else f"did you mean {similar_name}? "
     if ahead and EACH in gate.name and gate.kind in (GateKind.TENANT, GateKind.DESTINATION):
         suggestion = f"Only * alone is a wildcard, so this name is taken literally. {suggestion}"
+    elif ahead and gate.name == EACH:
+        suggestion = "* is a wildcard only for tenants and destinations, so this name is taken literally. "
     message = f"unknown {gate.kind.label} {gate.name!r}"
     if not ahead or gate.kind is GateKind.DESTINATION:
         restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""

@@ -19,7 +19,7 @@ from redrive.domain.pools import handler_names, is_django_queue
 from redrive.domain.values import MAX_NAME, check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits import inheritance
-from redrive.ledger.limits.gate_names import display_name
+from redrive.ledger.limits.gate_names import ScopeFormatter, display_name
 from redrive.ledger.limits.stored_gates import ADAPTIVE as ADAPTIVE
 from redrive.ledger.limits.stored_gates import CONFIGURATION as CONFIGURATION
 from redrive.ledger.limits.stored_gates import OPERATOR as OPERATOR
@@ -316,6 +316,12 @@ def clear_limit(
     tx.rows(sql("gates_lock"))
     row = load_row(tx, gate)
     if row is None or row.origin is None:
+        if (view := find(tx, now, gate)) is not None and view.inherited:
+            raise NotFound(
+                f"{display_name(tx, gate)} has only the limits that it inherits from {gate.template}",
+                param="gate",
+                hint=f"to lift them, run: redrive limit set {ScopeFormatter(tx).options(gate)} --exempt",
+            )
         raise NotFound(
             f"there is no limit on {display_name(tx, gate)}",
             param="gate",
