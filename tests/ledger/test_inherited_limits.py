@@ -234,6 +234,28 @@ def test_expiry_behind_an_inherited_limit_is_an_incident(harness, queue, limits)
     assert blocker.waiting == Count(2)
 
 
+def test_backlog_between_two_attempts_is_not_blamed_on_workers_with_free_slots(harness, queue, limits):
+    limits.set(EACH_TENANT, concurrency=2)
+    add(queue, 6, "acme")
+    harness.pass_time(4 * MINUTE)
+    harness.change("UPDATE @worker SET slots = 10, seen_at = ?", harness.now)
+    queue.end(claim_all(queue)[:1])
+    (blocker,) = Insight(harness.ledger).health().blockers
+    assert (blocker.severity, blocker.command) == (BlockerSeverity.INFO, f"redrive why {blocker.delivery}")
+
+
+def test_remedy_for_a_named_rate_does_not_restore_the_lower_inherited_one(harness, queue, limits):
+    gold = Gate.for_tenant("gold")
+    limits.set(EACH_TENANT, rate="1/d")
+    limits.set(gold, rate="1/h")
+    add(queue, 3, "gold")
+    queue.end(claim_all(queue))
+    harness.pass_time(6 * MINUTE)
+    harness.register("later")
+    (blocker,) = Insight(harness.ledger).health().blockers
+    assert blocker.command.endswith("--rate 2/h")
+
+
 def test_first_ceiling_is_refused_beside_an_older_worker(harness, limits):
     harness.change("UPDATE @worker SET version = '0.9.0'")
     for gate in (EACH_TENANT, EACH_DESTINATION, Gate.for_tenant("acme", handler="job")):

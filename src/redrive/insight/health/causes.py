@@ -356,7 +356,12 @@ class CauseFinder:
             ]
         if group.condition == WaitCondition.DUE:
             idle_us = self._now - max(group.at, self.activity.moved_at(group.handler))
-            is_busy = idle_us < STALLED_US or self.activity.is_full(group)
+            is_full = self.activity.is_full(group)
+            is_busy = idle_us < STALLED_US or is_full
+            views = (self.limits[gate] for gate in group.scopes if gate in self.limits)
+            if is_busy and not is_full and any(view.rate or view.concurrency for view in views):
+                scope, describe = CauseScope("handler", group.handler), partial(wording.paced, group)
+                return [Cause(BlockerCode.NOT_STARTING, INFO, scope, group.at, describe, detail="paced")]
         else:  # the handler's other attempts do not show that isolated processes start, or that leases are recovered
             idle_us, is_busy = waited_us, group.condition == WaitCondition.SOLO
         describe = partial(wording.not_starting, group, is_busy=is_busy)

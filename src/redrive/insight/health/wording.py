@@ -146,6 +146,11 @@ def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
     return Wording(summary, "check the logs of the workers and the relay, or start a new worker", _worker_for(group))
 
 
+def paced(group: BacklogGroup) -> Wording:
+    summary = f"due deliveries of handler {group.handler} queue under a rate or concurrency limit"
+    return Wording(summary, "workers have free slots, so review the limit", f"redrive why {group.delivery}")
+
+
 def passed_over(group: BacklogGroup) -> Wording:
     summary = f"due deliveries of tenant {group.tenant} do not start, although workers are running"
     return Wording(summary, "find out what they wait for, or add a worker", f"redrive why {group.delivery}")
@@ -384,11 +389,16 @@ class ScopeWording:
         limit = f"the rate limit of {name}: {view.rate}" if view.handler else f"{name}'s rate limit of {view.rate}"
         if view.gate.kind is GateKind.ALL:
             limit = f"the global rate limit of {view.rate}"
-        elif "rate" in view.inherited and view.rate:
-            rate = Rate.parse(view.rate)  # without a rate of its own, the scope would inherit this one again
-            limit, new_rate = limit + _source(view), str(Rate(min(2 * rate.tokens, MAX_TOKENS), rate.per_us))
+        elif "rate" in view.inherited:
+            limit += _source(view)
         elif view.origin == gates.ADAPTIVE:
             limit = f"{name}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
+        own_rate, template = view.limit.rate, view.gate.template
+        if view.rate and (
+            "rate" in view.inherited or (own_rate and template and gates.get_limit(self._tx, template).rate)
+        ):
+            rate = Rate.parse(view.rate)  # without a rate of its own, the scope would inherit the template's
+            new_rate = str(Rate(min(2 * rate.tokens, MAX_TOKENS), rate.per_us))
         summary = f"waiting for {limit}, next token {format_relative_time(view.next_token_at or self._now, self._now)}"
         remedy = "raise or remove the limit" if new_rate == "none" else "wait, or set a higher rate for this scope"
         return Wording(summary, remedy, f"redrive limit set {self._options(view)} --rate {new_rate}")
