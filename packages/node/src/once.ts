@@ -54,7 +54,7 @@ export function once<Data, Db extends Connection>(
     running.add(id)
     try {
       const hasSenderLeft = senderChecks.get(job) ?? (() => false)
-      await withinShare(pool, hasSenderLeft, () => transaction(pool, (db) => runAndRecord(job, db)))
+      await withinShare(pool, job.type, hasSenderLeft, () => transaction(pool, (db) => runAndRecord(job, db)))
     } finally {
       running.delete(id)
     }

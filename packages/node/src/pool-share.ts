@@ -7,9 +7,11 @@ const MAX_WAIT_MS = 5000 // Waiting uses the request's timeout, which is 30 seco
 const DELAY_MS = 1000
 
 interface Share {
-  free: number
-  /** The functions that start the waiting jobs, oldest first. */
-  waiting: Set<() => void>
+  size: number
+  /** The type of each running job. */
+  running: string[]
+  /** The function that starts each waiting job, and the job's type, oldest first. */
+  waiting: Map<() => void, string>
 }
 
 // A bundler can load several copies of this module for one pool.
@@ -17,19 +19,32 @@ const globals = globalThis as Record<symbol, WeakMap<object, Share> | undefined>
 const shares = (globals[Symbol.for('@redrive/node.poolShares')] ??= new WeakMap<object, Share>())
 
 /** Run a job within the pool's share. Delay the job if it has to wait too long, or if its sender left meanwhile. */
-export async function withinShare(pool: object, hasSenderLeft: () => boolean, run: () => Promise<void>): Promise<void> {
+export async function withinShare(
+  pool: object,
+  type: string,
+  hasSenderLeft: () => boolean,
+  run: () => Promise<void>,
+): Promise<void> {
   const share = shareOf(pool)
-  const mustWait = share.free === 0
-  if (mustWait) await waitForTurn(share)
-  else share.free -= 1
+  const mustWait = !tryAcquire(share, type)
+  if (mustWait) await waitForTurn(share, type)
   try {
     if (mustWait && hasSenderLeft()) throw new DelayedError(DELAY_MS)
     await run()
   } finally {
-    const [startNext] = share.waiting
-    if (startNext) startNext()
-    else share.free += 1
+    share.running.splice(share.running.indexOf(type), 1)
+    for (const [start, waitingType] of share.waiting) {
+      if (tryAcquire(share, waitingType)) start()
+    }
   }
+}
+
+/** Count a job as running if it fits. No type fills a share of three or more, or its long jobs would stop all others. */
+function tryAcquire({ size, running }: Share, type: string): boolean {
+  const typeLimit = size < 3 ? size : size - 1
+  if (running.length >= size || running.filter((other) => other === type).length >= typeLimit) return false
+  running.push(type)
+  return true
 }
 
 function shareOf(pool: { options?: { max?: unknown } }): Share {
@@ -42,13 +57,13 @@ function shareOf(pool: { options?: { max?: unknown } }): Share {
         { code: 'REDRIVE_POOL_OF_ONE' },
       )
     }
-    share = { free: Math.max(1, Math.floor(size / 2)), waiting: new Set() }
+    share = { size: Math.max(1, Math.floor(size / 2)), running: [], waiting: new Map() }
     shares.set(pool, share)
   }
   return share
 }
 
-function waitForTurn({ waiting }: Share): Promise<void> {
+function waitForTurn({ waiting }: Share, type: string): Promise<void> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => {
       waiting.delete(start)
@@ -59,6 +74,6 @@ function waitForTurn({ waiting }: Share): Promise<void> {
       clearTimeout(timer)
       resolve()
     }
-    waiting.add(start)
+    waiting.set(start, type)
   })
 }

@@ -252,6 +252,23 @@ describe('a job that waits for its turn', { timeout: 120_000 }, () => {
   }
 })
 
+test('long jobs of one type leave a connection to the other types', async () => {
+  const pool = new pg.Pool({ connectionString: DATABASE_URL, allowExitOnIdle: true })
+  const released = deferred()
+  const report = once(pool, (job, db) => released.promise.then(() => write(job, db)))
+  const reports = Array.from({ length: 6 }, () => ({ ...newJob(), type: 'report' }))
+  const receipts = [newJob(), newJob()]
+  const backlog = Promise.all(reports.map((job) => untilNotDelayed(() => report(job))))
+  try {
+    for (const job of receipts) await once(pool, write)(job)
+    assert.equal(pool.totalCount, 5)
+  } finally {
+    released.resolve()
+    await backlog
+  }
+  for (const job of [...reports, ...receipts]) assert.equal(await effects(job), 1)
+})
+
 test('savepoints and nested transactions of postgres.js commit with the job, and rollback() fails it', async (t) => {
   const [pool, job] = [postgres(DATABASE_URL), newJob()]
   t.after(() => pool.end({ timeout: 0 }))
