@@ -85,6 +85,7 @@ class _Pool:
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
         """Each idle process, with the timer that stops it if it stays unused."""
         self._stopping: set[asyncio.Task[str]] = set()
+        self._start_timer = asyncio.Lock()
 
     def reuse(self) -> JobProcess | None:
         """Take the most recently used idle process, if there is one."""
@@ -100,7 +101,7 @@ class _Pool:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
         process = self._start(worker_name)
         try:
-            async with asyncio.timeout(START_TIMEOUT_S):
+            async with self._start_timeout():
                 await process.channel.receive()
         except TimeoutError:
             self.stop(process)
@@ -135,6 +136,25 @@ class _Pool:
         for process in list(self._idle):
             self._retire(process)
         await asyncio.gather(*self._stopping)
+
+    @contextlib.asynccontextmanager
+    async def _start_timeout(self) -> AsyncIterator[None]:
+        """Time one starting child at a time, oldest first.
+
+        Children share the CPU while they load. With one deadline, all those of a burst could miss it on every try.
+        """
+
+        async def expire() -> None:
+            async with self._start_timer:
+                await asyncio.sleep(START_TIMEOUT_S)
+                timeout.reschedule(0)
+
+        async with asyncio.timeout(None) as timeout:
+            timer = asyncio.create_task(expire())
+            try:
+                yield
+            finally:
+                timer.cancel()
 
     def _retire(self, process: JobProcess) -> None:
         self._idle.pop(process).cancel()
