@@ -23,8 +23,10 @@ from tests.support.recovery_rig import ONCE, TWICE, Jobs, exhaust_attempts, fini
 from redrive import Conflict, JobSpec, Permanent, Retry, Unknown
 from redrive.cli.output import Output
 from redrive.domain.policy import OnUnknown
+from redrive.domain.units import DAY, HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
+from redrive.worker.outcomes import TIMED_OUT
 
 pytestmark = pytest.mark.slow
 RETRYABLE, ALLOW = "--include-retryable", "--allow-in-doubt"
@@ -118,6 +120,23 @@ def test_printed_commands_recover_each_kind_of_failed_job(testbed: ConsoleRig, p
         ok(*command, *CONFIRM)
     finish(testbed)
     assert Counter(view.disposition for view in app.operations.search().items) == {"delivered": 2 * len(FAILURES)}
+
+
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize(("ending", "option"), [("timeout", ALLOW), ("lost", ALLOW), ("expired", None)])
+def test_printed_commands_recover_a_job_that_raised_nothing(
+    testbed: ConsoleRig, ending: str, option: str | None
+) -> None:
+    Jobs(testbed).enqueue("card", policy=ONCE)
+    if ending == "timeout":
+        testbed.work(TIMED_OUT)
+    else:
+        if ending == "lost":
+            assert testbed.desk.reserve(1, routes=[("job", 1)])
+        testbed.desk.pass_time(HOUR if ending == "lost" else DAY + HOUR)
+        testbed.desk.reap()
+    (dead_letter,) = testbed.app.dead_letters.list()
+    check_commands(printed_commands(testbed, dead_letter.delivery, "acme"), option)
 
 
 @pytest.mark.usefixtures("cli")
