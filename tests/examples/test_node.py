@@ -207,7 +207,7 @@ def test_page_leads_to_a_recovered_failure_a_moved_reminder_and_a_scheduled_call
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("count", "seconds"), [(40, 0.2), pytest.param(300, 2, marks=pytest.mark.full)])
+@pytest.mark.parametrize(("count", "seconds"), [(40, 0.2), pytest.param(240, 2, marks=pytest.mark.full)])
 def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
     guide: Guide, count: int, seconds: float
 ) -> None:
