@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from redrive.alerts.shares import Period, find_rise
+from redrive.alerts.surges.shares import Period, find_rise
 
 pytestmark = pytest.mark.promise("alerts-surges")
 

@@ -15,7 +15,7 @@ from tests.support.failing_jobs import BUG
 from tests.support.reads_support import BUSY, OK, REFUSED
 
 from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
-from redrive.alerts import surges
+from redrive.alerts.surges import history
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.statements import sql
@@ -255,7 +255,7 @@ def test_earlier_dead_letters_that_are_gone_still_count_as_usual(mailer, monkeyp
     for _ in range(4):
         run_hour()
     if loss == "scan":
-        monkeypatch.setattr(surges, "_MAX_SCANNED", 10)
+        monkeypatch.setattr(history, "_MAX_SCANNED", 10)
     elif loss == "replay":
         mailer.app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE dead_letter SET state = 'redriven'"))
     else:
@@ -311,7 +311,6 @@ def test_event_type_that_every_endpoint_rejects_is_a_surge_and_so_is_its_spread(
         codes += mailer.news()
     assert codes == ["surge"]
     assert "order.refunded" in mailer.notices[0]["summary"]
-    assert "HTTP 400" in mailer.notices[0]["summary"]
     for event_type in ("order.paid", "order.refunded"):
         mailer.publish(TENANTS[:6], REFUSED, event_type)
     assert (mailer.news("5m"), mailer.notices[-1]["update"]) == (["surge"], 1)
@@ -357,7 +356,7 @@ def test_tenants_that_always_fail_do_not_hide_another_tenants_outage(mailer):
 
 @sqlite_only
 def test_dead_endpoint_with_much_traffic_does_not_hide_a_broken_event_type(mailer, monkeypatch):
-    monkeypatch.setattr(surges, "_MAX_SCANNED", 50)
+    monkeypatch.setattr(history, "_MAX_SCANNED", 50)
     mailer.add_endpoints(TENANTS[:7])
     mailer.publish(TENANTS[6:7], REFUSED)
     mailer.clock.advance("2m")
@@ -408,3 +407,32 @@ def test_ended_outage_is_not_announced_again_for_tenants_that_have_sent_nothing_
         mailer.send(TENANTS[5:] * 2)
         codes += mailer.news(1)
     assert codes == ["surge"]
+
+
+def test_search_reads_few_of_the_healthy_endpoints(mailer, monkeypatch):
+    tenants, read, read_results = [f"shop{number}" for number in range(100)], set(), history.FailureHistory.read_results
+
+    def record(self, anchors, size):
+        read.update(anchors)
+        return read_results(self, anchors, size)
+
+    monkeypatch.setattr(history.FailureHistory, "read_results", record)
+    mailer.add_endpoints(tenants)
+    mailer.publish(tenants[:6], REFUSED)
+    mailer.publish(tenants[6:])
+    assert mailer.news("4m") == []
+    assert 6 <= len(read) < 30
+
+
+@pytest.mark.parametrize(
+    ("url", "outcome", "accepting", "surges"),
+    [("postgres", BUSY, 1, 1), ("sqlite", REFUSED, 1, 1), ("sqlite", REFUSED, 7, 0)],
+    indirect=["url"],
+)
+def test_rare_event_type_is_judged_by_all_its_endpoints_among_busier_ones(mailer, outcome, accepting, surges):
+    tenants = [f"shop{number}" for number in range(50)]
+    mailer.add_endpoints(tenants)
+    mailer.publish(tenants[:6], outcome, "order.refunded")
+    mailer.publish(tenants[6 : 6 + accepting], event_type="order.refunded")
+    mailer.publish(tenants)
+    assert mailer.news("4m").count("surge") == surges

@@ -18,7 +18,9 @@ from redrive.alerts import harm
 from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, find_conditions, surge_conditions
 from redrive.alerts.digest import digest_notice
 from redrive.alerts.notices import AlertNotice
-from redrive.alerts.surges import SurgeFinder
+from redrive.alerts.surges.endpoints import find_endpoint_surges
+from redrive.alerts.surges.history import FailureHistory
+from redrive.alerts.surges.own_work import find_own_surges
 from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
@@ -142,13 +144,13 @@ def _find_surges(tx: Tx, stored: _StoredAlerts, report: HealthReport) -> Inciden
     incidents = [
         blocker for blocker in report.blockers if blocker.severity is BlockerSeverity.INCIDENT or blocker.is_expected
     ]
-    finder = SurgeFinder(tx, now, incidents, min(stored.searched_at or now, now))
+    history = FailureHistory(tx, now, incidents, min(stored.searched_at or now, now))
     has_failures = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or any(
         incident.code is BlockerCode.FAILING for incident in incidents
     )
     prefer_index_scans(tx)
-    in_own_work = finder.in_own_work() if has_failures or stored.tracker.has_surge else []
-    return surge_conditions(in_own_work, finder.at_endpoints())
+    in_own_work = find_own_surges(history) if has_failures or stored.tracker.has_surge else []
+    return surge_conditions(in_own_work, find_endpoint_surges(history))
 
 
 def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _Observation:

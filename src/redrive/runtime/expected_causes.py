@@ -5,7 +5,9 @@ from __future__ import annotations
 import threading
 from functools import partial
 
-from redrive.alerts.surges import SurgeFinder
+from redrive.alerts.surges.endpoints import find_endpoint_surges
+from redrive.alerts.surges.history import FailureHistory
+from redrive.alerts.surges.own_work import find_own_surges
 from redrive.domain.handlers import ALERT
 from redrive.insight.health.records import WorkBlocker
 from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
@@ -33,10 +35,12 @@ def review_expected_causes(ledger: Ledger, stop: threading.Event) -> bool:
 def _find_surges(tx: Tx, now: int) -> dict[str, dict[str | None, int]]:
     """Return, for each mark that surges or did before, the start of each surge by its tenant."""
     report = survey_health(tx, now, limit=MAX_BLOCKERS, incidents_only=True, ignored_handlers=(ALERT,))
-    finder = SurgeFinder(tx, now, report.blockers, now)
-    surges = finder.in_own_work() + finder.at_endpoints()
+    history = FailureHistory(tx, now, report.blockers, now)
+    marks, surges = expected_causes.list_marks(tx, None), find_own_surges(history)
+    if any(mark.destination for mark in marks):
+        surges += find_endpoint_surges(history)
     starts_by_mark = {}
-    for mark in expected_causes.list_marks(tx, None):
+    for mark in marks:
         starts = {surge.tenant: surge.since_at for surge in surges if _affects(surge, mark)}
         if starts or mark.surging_since_at:
             starts_by_mark[mark.id] = starts

@@ -1,4 +1,4 @@
--- The bounded reads from which alerts find surges. The first two return rows of surges._Failure.
+-- The bounded reads from which alerts find surges. Failures are rows of FailedDelivery.
 
 -- name: surge_dead_letters
 -- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
@@ -59,14 +59,12 @@ SELECT j.handler, j.tenant, coalesce(
 FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, value ->> 2 AS seq FROM json_each(?1)) AS j
 
 -- name: surge_destination_results (postgres)
--- Rows of surges._Result, without a time if there is no result yet. Flag 128 marks a snooze.
+-- Rows of DeliveryResult, without a time if there is no result yet. Flag 128 marks a snooze.
 -- $1 JSON object with a seq for each destination $2 deliveries to read on each side of that seq
 SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
         FROM {schema}.attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
        j.destination, (SELECT event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
-       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE greatest(s.attempt, 1) END,
-       CASE WHEN s.disposition NOT IN (2, 3)
-            THEN (SELECT max(a.status + 0) FROM {schema}.attempt a WHERE a.seq = d.seq AND a.generation = s.generation) END
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE greatest(s.attempt, 1) END
 FROM (SELECT key AS destination, value::bigint AS seq FROM json_each_text($1::text::json) OFFSET 0) AS j
 CROSS JOIN LATERAL (
   (SELECT seq, event_seq FROM {schema}.delivery
@@ -83,9 +81,7 @@ WHERE s.disposition <> 5
 SELECT (SELECT CASE WHEN s.disposition IN (2, 3) THEN max(a.ended_at + 0) ELSE min(a.ended_at + 0) END
         FROM attempt a WHERE a.seq = d.seq AND a.generation = s.generation AND a.flags & 128 = 0),
        j.key, (SELECT event_type FROM event e WHERE e.event_seq = d.event_seq),
-       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE max(s.attempt, 1) END,
-       CASE WHEN s.disposition NOT IN (2, 3)
-            THEN (SELECT max(a.status + 0) FROM attempt a WHERE a.seq = d.seq AND a.generation = s.generation) END
+       CASE WHEN s.disposition IN (2, 3) THEN 0 ELSE max(s.attempt, 1) END
 FROM json_each(?1) j CROSS JOIN delivery d CROSS JOIN delivery_state s
 WHERE s.seq = d.seq AND s.disposition + 0 <> 5 AND d.seq IN (
   SELECT * FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = j.key AND seq <= j.value
@@ -95,7 +91,7 @@ WHERE s.seq = d.seq AND s.disposition + 0 <> 5 AND d.seq IN (
                  ORDER BY seq LIMIT ?2))
 
 -- name: surge_endpoints
--- Rows of surges._Endpoint, for the endpoints that no person has disabled and that have a delivery since a time. $1 time
+-- Rows of endpoints._Endpoint, for the endpoints that no person has disabled and that have a delivery since a time. $1 time
 WITH endpoints AS MATERIALIZED (
   SELECT t.destination_id, t.tenant, t.name,
          (SELECT seq FROM {schema}.delivery
@@ -107,3 +103,10 @@ WITH endpoints AS MATERIALIZED (
 SELECT t.destination_id, t.tenant, t.name, t.seq, f.first_at, coalesce(f.failures, 0)
 FROM endpoints t LEFT JOIN {schema}.failure_streak f ON f.destination_id = t.destination_id AND f.failures > 0
 WHERE (SELECT first_due_at FROM {schema}.delivery d WHERE d.seq = t.seq) >= $1::bigint
+
+-- name: surge_failed_destinations
+-- The destinations that have a dead or retrying delivery among the newest. $1 deliveries to scan
+SELECT DISTINCT (SELECT destination FROM {schema}.delivery d WHERE d.seq = failed.seq)
+FROM (SELECT max(seq) AS seq
+      FROM (SELECT seq, flow, disposition, last_category FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint) AS s
+      WHERE disposition IN (0, 1, 4) AND last_category IS NOT NULL GROUP BY flow) AS failed

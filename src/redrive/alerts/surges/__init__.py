@@ -1,0 +1,1 @@
+"""The search for surges. It stores nothing, and has one rule for each kind of subject."""
