@@ -436,3 +436,12 @@ def test_rare_event_type_is_judged_by_all_its_endpoints_among_busier_ones(mailer
     mailer.publish(tenants[6 : 6 + accepting], event_type="order.refunded")
     mailer.publish(tenants)
     assert mailer.news("4m").count("surge") == surges
+
+
+@sqlite_only
+def test_steady_failures_that_late_retries_cure_are_no_surge(mailer):
+    for _ in range(4):
+        mailer.clock.advance("1h")
+        mailer.send(TENANTS[:10] * 2)
+        mailer.send(TENANTS[10:] * 2, BUSY)
+    assert mailer.news("4m") == ["failing"]
