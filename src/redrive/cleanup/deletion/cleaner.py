@@ -35,6 +35,7 @@ from redrive.cleanup.deletion.row_rate import Allowance, batch_limit
 from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal
 from redrive.cleanup.policies.policy import Health, RetentionPolicy
 from redrive.cleanup.selection.locks import ChildrenChanged
+from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
     SweptDatabase,
@@ -297,14 +298,31 @@ class Cleaner:
         max_size: int,
         skip: str | None = None,
     ) -> BatchResult:
+        """Compile the statements of one batch of up to ``max_size`` rows, and run it."""
+
+        def prepare(rows: Rows) -> None:
+            if rows.graph.has_dependents:
+                with target.read_transaction(statement_ms=policy.statement_timeout) as db:
+                    compile_batch(db, rows, context.delivery_id)
+
+        with target.batch_rows(policy, prepare) as rows:
+            return self._run_compiled_batch(context, target, policy, rows, sweep, max_size, skip)
+
+    def _run_compiled_batch(
+        self,
+        context: Context,
+        target: SweptDatabase,
+        policy: RetentionPolicy,
+        rows: Rows,
+        sweep: str,
+        max_size: int,
+        skip: str | None,
+    ) -> BatchResult:
         """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
-        rows, delivery, clock = target.rows(policy), context.delivery_id, self._ledger().estimate
+        delivery, clock = context.delivery_id, self._ledger().estimate
         if policy.name not in self._warned_policies:  # another process may have started the sweep
             self._warned_policies.add(policy.name)
             log_zone_warnings(rows.graph)
-        if rows.graph.has_dependents:
-            with target.read_transaction(statement_ms=policy.statement_timeout) as db:
-                compile_batch(db, rows, delivery)
         withdrawal = self._ledger().peek_sync(lambda tx: find_withdrawal(tx, policy.name, policy.version))
         is_withdrawn = withdrawal is not None and withdrawal.tenants is None
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):

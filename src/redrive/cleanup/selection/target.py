@@ -92,13 +92,18 @@ class SqliteWriteLock:
 class _StatementCache:
     """A policy's statements for one reading of the schema.
 
-    Each thread builds its own, because of the CPython 3.11 bug in :mod:`redrive.process.shared_objects`.
+    Threads never use one copy at the same time, because of the CPython 3.11 bug in
+    :mod:`redrive.process.shared_objects`. Batches borrow a copy, and other callers have one for each thread.
     """
 
     def __init__(self, rows: Rows) -> None:
         self._policy, self._graph = rows.policy, rows.graph
         self._expires_at = time.monotonic() + SCHEMA_CACHE_TTL_S
         self._rows_by_thread = {threading.get_ident(): rows}
+        self._batch_copies: list[Rows] = []
+        self._idle_copies: list[Rows] = []
+        self._is_building = False
+        self._copies_changed = threading.Condition()
         self.has_all_hold_sources = False
         """Whether :func:`check_hold_sources` has passed."""
         create_dicts(rows.graph.types, rows.graph.expression_types)  # the threads share the types
@@ -106,7 +111,7 @@ class _StatementCache:
     def is_stale(self) -> bool:
         """Return whether the schema must be read again, because of its age or because any thread saw a change."""
         return time.monotonic() > self._expires_at or any(
-            rows.outdated for rows in self._rows_by_thread.copy().values()
+            rows.outdated for rows in (*self._rows_by_thread.copy().values(), *self._batch_copies)
         )
 
     def for_this_thread(self) -> Rows:
@@ -114,6 +119,37 @@ class _StatementCache:
         if thread_id not in self._rows_by_thread:
             self._rows_by_thread[thread_id] = Rows(self._policy, self._graph)
         return self._rows_by_thread[thread_id]
+
+    def borrow(self, prepare: Callable[[Rows], None]) -> Rows | None:
+        """Return a prepared copy, or None if the cache became stale while waiting for one.
+
+        Preparing a new copy holds the GIL for seconds on a large schema, which slows the batches that hold locks. So
+        only one thread does that at a time, and the others take the copies that are returned meanwhile.
+        """
+        with self._copies_changed:
+            while self._is_building and not self._idle_copies:
+                self._copies_changed.wait()
+                if self.is_stale():
+                    return None
+            rows = self._idle_copies.pop() if self._idle_copies else None
+            self._is_building |= rows is None
+        if rows is not None:
+            prepare(rows)
+            return rows
+        try:
+            rows = Rows(self._policy, self._graph)
+            prepare(rows)
+            self._batch_copies.append(rows)
+            return rows
+        finally:
+            with self._copies_changed:
+                self._is_building = False
+                self._copies_changed.notify_all()
+
+    def give_back(self, rows: Rows) -> None:
+        with self._copies_changed:
+            self._idle_copies.append(rows)
+            self._copies_changed.notify_all()
 
 
 class SweptDatabase:
@@ -126,6 +162,8 @@ class SweptDatabase:
             else _sqlite_engine(url, is_ledger_file=_is_ledger_file(url, ledger))
         )
         self._statements: dict[RetentionPolicy, _StatementCache] = {}
+        self._schema_locks: dict[str, threading.Lock] = {}
+        """By policy name. One thread reads the schema, and the others wait for its result."""
         self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
         """Held during each write transaction. Only SQLite needs a lock."""
         self._url = url
@@ -139,6 +177,7 @@ class SweptDatabase:
         """Abandon the parent's connections and locks."""
         fork.keep_inherited(self._engine.pool)
         self.close(inherited=True)
+        self._statements, self._schema_locks = {}, {}
         if is_postgres(self._url):
             from redrive.ledger.postgres.connect import detach_inherited_connections
 
@@ -199,14 +238,29 @@ class SweptDatabase:
 
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
-        cache = self._statements.get(policy)
-        if cache is None or cache.is_stale():
-            with self.read_transaction() as db:
-                check_installed(db, policy)
-                rows = Rows.reflect(db, policy)
-                check_migrated_links(SchemaCatalog(db), rows.graph)
-                cache = self._statements[policy] = _StatementCache(rows)
-        return cache.for_this_thread()
+        return self._current_cache(policy).for_this_thread()
+
+    @contextmanager
+    def batch_rows(self, policy: RetentionPolicy, prepare: Callable[[Rows], None]) -> Iterator[Rows]:
+        """Lend a copy of :meth:`rows` to one batch, after calling ``prepare`` with it."""
+        cache = self._current_cache(policy)
+        while (rows := cache.borrow(prepare)) is None:
+            cache = self._current_cache(policy)
+        try:
+            yield rows
+        finally:
+            cache.give_back(rows)
+
+    def _current_cache(self, policy: RetentionPolicy) -> _StatementCache:
+        with self._schema_locks.setdefault(policy.name, threading.Lock()):
+            cache = self._statements.get(policy)
+            if cache is None or cache.is_stale():
+                with self.read_transaction() as db:
+                    check_installed(db, policy)
+                    rows = Rows.reflect(db, policy)
+                    check_migrated_links(SchemaCatalog(db), rows.graph)
+                    cache = self._statements[policy] = _StatementCache(rows)
+        return cache
 
     def checked_rows(self, policy: RetentionPolicy) -> Rows:
         """Return :meth:`rows`. Raises :class:`ConfigError` if a hold source of those rows is no longer declared."""
