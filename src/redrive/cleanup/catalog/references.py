@@ -86,6 +86,7 @@ class SchemaCatalog:
         self._inspector = sa.inspect(db)
         self._names: dict[str, str] = {}
         self._primary_keys: dict[str, tuple[str, ...]] = {}
+        self._unique_keys: dict[str, list[tuple[str, ...]]] = {}
         self._known_zones = {"UTC": True}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
         self._child_tables: dict[str, list[str]] = {}
@@ -276,7 +277,10 @@ class SchemaCatalog:
     def unique_keys(self, table: str) -> list[tuple[str, ...]]:
         """Return the unique keys, starting with the primary key."""
         if self.is_postgres:
-            return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quote_table(table)})]
+            if table not in self._unique_keys:
+                keys = self.db.scalars(statement("unique_keys"), {"name": quote_table(table)})
+                self._unique_keys[table] = [tuple(key) for key in keys]
+            return list(self._unique_keys[table])
         return [columns for columns, unique in self._list_indexes(table) if unique and columns and all(columns)]
 
     def row_keys(self, table: str) -> list[tuple[str, ...]]:
@@ -325,6 +329,7 @@ class SchemaCatalog:
     def check_references(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` for an invalid reference of any policy of the database, since all obey it."""
         for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
+            self._preload_references(source.references)
             for reference in source.references:
                 try:
                     self._resolve(reference)
@@ -335,12 +340,18 @@ class SchemaCatalog:
 
     def declared_keys(self, references: Iterable[DeclaredReference]) -> Iterator[ForeignKey]:
         """Yield the references that fit the schema, except those that have a foreign key, whose action applies."""
+        references = list(dict.fromkeys(references))
+        self._preload_references(references)
         for reference in references:
             with suppress(ConfigError):  # check_references reports it
                 key = self._resolve(reference)
                 constraints = (other for other in self._constraints if (other.table, other.to) == (key.table, key.to))
                 if all(self._normalised(other).pairs != key.pairs for other in constraints):
                     yield key
+
+    def _preload_references(self, references: Iterable[DeclaredReference]) -> None:
+        tables = [table for reference in references for table in (reference.table, reference.to)]
+        self.preload([*tables, *map(self.canonical_name, tables)])
 
     def _resolve(self, reference: DeclaredReference) -> ForeignKey:
         """Return a reference as a key. Raises :class:`ConfigError` if it could not be a foreign key."""

@@ -262,9 +262,11 @@ def _reference_notes(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
             )
         for reference in node.references:
             name = f"{reference.link.table}.{', '.join(reference.link.columns)}"
-            yield consequence(
-                f"a row of {node.table} stays while {name} refers to it", _unblock_hint(catalog, reference)
-            )
+            message, hint = f"a row of {node.table} stays while {name} refers to it", _unblock_hint(catalog, reference)
+            if node.path and any(referrer.path for referrer in reference.unless) and not reference.is_hold:
+                yield note(f"{message}, unless both are deleted with the same row of {graph.root.table}", hint)
+            else:
+                yield consequence(message, hint)
     for inherited in graph.inherited_holds:
         yield note(str(inherited))
     for link in graph.nullified:

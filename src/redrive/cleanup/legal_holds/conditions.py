@@ -315,15 +315,17 @@ class Conditions:
         tables, joins = self._descend(self.table, node.path[:-1])
         return self._exists_in_descendants(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
 
-    def descends_from(self, node: Node, row: FromClause, roots: Test, *, lock_path: bool = False) -> Test:
-        """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
+    def descends_from(self, node: Node, row: FromClause, roots: Test | FromClause, *, lock_path: bool = False) -> Test:
+        """Build the SQL condition that ``row`` descends from ``roots``: swept rows, or a test that selects them.
 
         The ``where`` option of ``node`` itself is not applied. With ``lock_path``, the condition locks any late rows
         between the two, so that they cannot move to another parent after losing their children.
         """
         *upper_links, link = node.path
-        root_rows = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
-        tables, joins = self._descend(root_rows.subquery(), upper_links)
+        if not isinstance(roots, FromClause):
+            referred = (self.table.c[name] for name in node.path[0].referred)
+            roots = sa.select(*referred).where(roots).correlate(None).subquery()
+        tables, joins = self._descend(roots, upper_links)
         if lock_path and self._graph.is_postgres and not all(upper.enforced for upper in upper_links):
             query = sa.select(*(tables[-1].c[name] for name in link.referred)).where(*joins).correlate(None)
             parents = query.with_for_update().cte(nesting=True)

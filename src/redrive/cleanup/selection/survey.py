@@ -119,18 +119,22 @@ def _tests_by_source(rows: Rows) -> dict[_Source, list[Test]]:
 @cached_statement
 def _affected(rows: Rows, scope: Scope) -> Any:
     """Build a count of the deleted rows for each child table. A row reached by several paths counts once."""
+    # The test for a removable row grows with the number of children, so all of them share one evaluation.
+    referred = (name for node in rows.graph.root.children for name in node.path[0].referred)
+    root_columns = (rows.conditions.table.c[name] for name in dict.fromkeys((*rows.graph.key, *referred)))
+    removable = sa.select(*root_columns).where(rows.is_removable(scope)).correlate(None).cte()
     queries = {}
     for name in _child_tables(rows):
         table = rows.graph.table(name)
         nodes = [node for node in rows.graph.nodes[1:] if node.table == name]
         links = [node.path[-1] for node in nodes]
         paths = [
-            and_(rows.conditions.descends_from(node, table, rows.is_removable(scope)), condition(node.path[-1].where))
+            and_(rows.conditions.descends_from(node, table, removable), condition(node.path[-1].where))
             for node in nodes
         ]
         if name == rows.graph.root.table:  # rows that are removable by themselves have been counted already
-            key = [(table.c[column], rows.conditions.table.c[column]) for column in rows.graph.key]
-            paths = [and_(path, ~among(key, rows.is_removable(scope))) for path in paths]
+            key = [(table.c[column], removable.c[column]) for column in rows.graph.key]
+            paths = [and_(path, ~among(key)) for path in paths]
         if len(paths) == 1:
             queries[name] = _count_query(table).where(*paths)
             continue
@@ -148,7 +152,8 @@ def _affected(rows: Rows, scope: Scope) -> Any:
         groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(group_columns))))
         size = sa.union(*map(groups.where, paths)).subquery().c.size
         queries[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
-    return sa.select(*(count.correlate(None).scalar_subquery() for count in queries.values()))
+    counts = (count.correlate(None).scalar_subquery() for count in queries.values())
+    return sa.select(*counts).add_cte(removable, nest_here=True)
 
 
 @cached_statement
