@@ -705,6 +705,9 @@ CREATE TABLE gate (
   CONSTRAINT gate_when_full_check CHECK (when_full = ANY (ARRAY[0, 1]))
 ) WITH (fillfactor=50, autovacuum_vacuum_threshold=50);
 
+CREATE INDEX gate_by_tenant ON gate USING btree (kind, split_part(name, chr(31), 2))
+  WHERE strpos(name, chr(31)) > 0;
+
 CREATE INDEX gate_ceiling ON gate USING btree (kind, name)
   WHERE max_waiting IS NOT NULL;
 

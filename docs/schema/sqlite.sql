@@ -754,6 +754,8 @@ CREATE TABLE gate (
   UNIQUE (kind, name)
 ) STRICT;
 
+CREATE INDEX gate_by_tenant ON gate (kind, substr(name, instr(name, char(31)) + 1)) WHERE instr(name, char(31)) > 0;
+
 CREATE INDEX gate_ceiling ON gate (kind, name) WHERE max_waiting IS NOT NULL;
 
 CREATE INDEX gate_template ON gate (kind, name) WHERE name = '*' OR substr(name, -2) = char(31, 42);

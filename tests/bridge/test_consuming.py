@@ -79,7 +79,8 @@ def accepted(app: Redrive) -> int:
 
 def gauges() -> dict[str, list[float]]:
     metrics, prefix = read(ok("metrics").out).metrics, "redrive_queue_"
-    return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in metrics if name.startswith(prefix)}
+    names = {name for name in metrics if name.startswith(prefix)} - {"redrive_queue_wait_seconds"}  # not a broker's
+    return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in names}
 
 
 @pytest.mark.full

@@ -132,7 +132,7 @@ def _save_notice(tx: Tx, notice: AlertNotice, seq: int | None) -> None:
     tx.run(sql("alert_notice_save"), (notice["id"], _empty_group(notice["id"]), json.dumps(notice), seq))
 
 
-class _Observation(NamedTuple):
+class _SurveyResult(NamedTuple):
     incidents: Incidents
     digest: AlertNotice | None
     has_searched: bool
@@ -153,7 +153,7 @@ def _find_surges(tx: Tx, stored: _StoredAlerts, report: HealthReport) -> Inciden
     return surge_conditions(in_own_work, find_endpoint_surges(history))
 
 
-def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _Observation:
+def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _SurveyResult:
     """Update the tracker from a report, and from the state of the work that its incidents affect."""
     tracker, now = stored.tracker, report.now_at
     destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
@@ -173,13 +173,13 @@ def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: s
         failed = harm.read_failed_work(tx, min(condition.since_at for condition in ending))
         tracker.end(examples, failed, now, complete=report.complete)
     digest = digest_notice(report.blockers, endpoints, environment, now) if now - stored.digest_at >= DAY else None
-    return _Observation(incidents, digest, with_surges, now)
+    return _SurveyResult(incidents, digest, with_surges, now)
 
 
 def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> None:
     """Update the alerts from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
 
-    def read(tx: Tx) -> tuple[_StoredAlerts, _Observation]:
+    def read(tx: Tx) -> tuple[_StoredAlerts, _SurveyResult]:
         stored, report = _StoredAlerts(tx), survey(tx, ledger_now(tx, ledger.estimate()))
         return stored, _observe(tx, stored, report, ledger.environment)
 

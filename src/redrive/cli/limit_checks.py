@@ -49,12 +49,13 @@ def check_earlier_templates(url: str) -> Iterator[CheckResult]:
         if any(name == TENANT_CEILINGS.name for name, *_ in tx.rows(sql("features_used"))):
             return
     for kind in kinds:
+        command = "redrive limit clear --tenant '*'" if kind == "tenant" else "redrive limit clear --destination '*'"
         yield warning(
             "earlier limit",
             f"the limit on {kind} * had no effect before 0.10.0, and the migration makes it active for each {kind}. "
             "Once a new worker has started, older workers cannot start",
             "to prevent this, remove the limit from your configuration, or run this before any new worker starts "
-            f"(until you migrate, with the old release): redrive limit clear --{kind} '*'",
+            f"(until you migrate, with the old release): {command}",
         )
 
 

@@ -8,6 +8,7 @@ from tests.cleanup.model_tables import NOTES
 from tests.support.cli_rig import ok
 from tests.support.fleet_support import execute
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 
 from redrive.cleanup.deletion.cleaner import Cleaner
 from redrive.domain.gates import Gate, GateKind
@@ -67,8 +68,15 @@ def test_sweep_of_240_partitions_obeys_a_global_rate_and_one_partition_for_each_
         app.limits.set(Gate(GateKind.ALL), rate="80/min", burst=80)
         app.limits.set(Gate.for_tenant("*", handler="cleanup"), concurrency=1)
         sweep = app.sweeps.run("notes").id
-        for started_count in (80, 160, 240):
+
+        def run_burst():
             app.run(burst=True)
+            return len(leases_at_start)
+
+        for started_count in (80, 160, 240):
+            # On a manual clock, a burst does not wait for a full concurrency limit to open.
+            until(lambda count=started_count: run_burst() >= count)
+            run_burst()
             assert (len(leases_at_start), swept.count("note")) == (started_count, 240 - started_count)
             clock.advance("1m")
         assert app.sweeps.show(sweep).is_whole

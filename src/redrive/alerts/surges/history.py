@@ -34,7 +34,7 @@ MAX_SAMPLE: Final = 2_000
 """Number of deliveries that are read of one subject, or of the retrying ones."""
 
 
-class FailedDelivery(NamedTuple):
+class CountedFailure(NamedTuple):
     """A dead letter, or a delivery that retries have not cured."""
 
     at: int
@@ -66,14 +66,14 @@ class FailureHistory:
         self._failing = {blocker.name for blocker in incidents if blocker.code is BlockerCode.FAILING}
         self._minutes_since = (now - 2 * HOUR) // HOUR * HOUR
 
-    def read_failures(self) -> list[FailedDelivery]:
+    def read_failures(self) -> list[CountedFailure]:
         """Return the dead letters, and the retrying deliveries of ``failing`` incidents, oldest first."""
         rows = self.tx.rows(sql("surge_dead_letters"), (_MAX_SCANNED, ALERT, self.now - _HISTORY_US))
-        failures = [FailedDelivery(*row) for row in rows]
+        failures = [CountedFailure(*row) for row in rows]
         if self._failing:
             seqs, _ = find_backlog(self.tx, self.now, None, MAX_SAMPLE, _MAX_SCANNED)
             retrying = self.tx.rows(sql("surge_retrying"), (int_array(self.tx, seqs), self.now - RETRY_US))
-            failing = (FailedDelivery(*row) for row in retrying if not self._failing.isdisjoint(row[2:5]))
+            failing = (CountedFailure(*row) for row in retrying if not self._failing.isdisjoint(row[2:5]))
             failures += (failure._replace(delay_us=RETRY_US) for failure in failing)
         return sorted(failures)
 
@@ -101,18 +101,18 @@ class FailureHistory:
         return group(rows, lambda row: row[0])
 
     def candidates(
-        self, failures: Iterable[FailedDelivery], key: Callable[[FailedDelivery], K], minimum: int
-    ) -> dict[K, list[FailedDelivery]]:
+        self, failures: Iterable[CountedFailure], key: Callable[[CountedFailure], K], minimum: int
+    ) -> dict[K, list[CountedFailure]]:
         """Group failures by subject, and return the subjects that have enough of them and still fail."""
         groups = group(failures, key).items()
         return {subject: own for subject, own in groups if len(own) >= minimum and not self.is_quiet(own)}
 
-    def is_quiet(self, failures: Sequence[FailedDelivery | DeliveryResult]) -> bool:
+    def is_quiet(self, failures: Sequence[CountedFailure | DeliveryResult]) -> bool:
         """Return whether no failure has come for five minutes, and for five of the mean intervals between them."""
         interval_us = (failures[-1].at - failures[0].at) // len(failures)
         return self._searched_at - failures[-1].at > 5 * max(MINUTE, interval_us)
 
-    def is_current(self, failures: Sequence[FailedDelivery]) -> bool:
+    def is_current(self, failures: Sequence[CountedFailure]) -> bool:
         """Return whether failures still come, and have not become the new normal."""
         is_lasting = len(failures) >= _LASTING_FAILURES and self.now - failures[0].at > LASTING_US
         return not (is_lasting or self.is_quiet(failures))

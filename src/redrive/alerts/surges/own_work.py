@@ -9,7 +9,7 @@ from typing import Final
 from redrive.alerts.conditions import Surge
 from redrive.alerts.surges.history import (
     MAX_SAMPLE,
-    FailedDelivery,
+    CountedFailure,
     FailureHistory,
     group,
     sample_size,
@@ -33,7 +33,7 @@ def find_own_surges(history: FailureHistory) -> list[Surge]:
     known = history.read_failures()
     failures = [failure for failure in known if not failure.is_replayed]
     jobs = [failure for failure in failures if failure.handler != WEBHOOK]
-    streaks, surges, reported = find_streaks(history, jobs), [], set[FailedDelivery]()
+    streaks, surges, reported = find_streaks(history, jobs), [], set[CountedFailure]()
     for (handler, category), rise, own in _find_handler_rises(history, jobs, known):
         tenants = [tenant for name, tenant in streaks if name == handler]
         is_one_tenant = len(tenants) == 1 and tenants != [DEFAULT_TENANT]
@@ -52,7 +52,7 @@ def find_own_surges(history: FailureHistory) -> list[Surge]:
     return surges
 
 
-def _is_confirmed(history: FailureHistory, rise: Rise, failures: Sequence[FailedDelivery]) -> bool:
+def _is_confirmed(history: FailureHistory, rise: Rise, failures: Sequence[CountedFailure]) -> bool:
     """Return whether a rise remains without its clusters, and without the failed attempts that retries cured."""
     by_tenant, count = group(failures, lambda failure: failure.tenant), len(failures)
     is_widespread = len(by_tenant) >= _OUTAGE_TENANTS or DEFAULT_TENANT in by_tenant
@@ -62,8 +62,8 @@ def _is_confirmed(history: FailureHistory, rise: Rise, failures: Sequence[Failed
 
 
 def _find_handler_rises(
-    history: FailureHistory, jobs: Sequence[FailedDelivery], known: Sequence[FailedDelivery]
-) -> Iterator[tuple[tuple[str, str], Rise, list[FailedDelivery]]]:
+    history: FailureHistory, jobs: Sequence[CountedFailure], known: Sequence[CountedFailure]
+) -> Iterator[tuple[tuple[str, str], Rise, list[CountedFailure]]]:
     """Compare each category of failure separately, so that frequent retries do not hide rare rejections."""
     candidates = history.candidates(jobs, lambda job: (job.handler, job.category), MIN_FAILURES)
     rows = history.read_periods(handler for handler, _ in candidates)
@@ -84,8 +84,8 @@ def _find_handler_rises(
 
 
 def _find_destination_rises(
-    history: FailureHistory, failures: Sequence[FailedDelivery]
-) -> Iterator[tuple[str, Rise, list[FailedDelivery]]]:
+    history: FailureHistory, failures: Sequence[CountedFailure]
+) -> Iterator[tuple[str, Rise, list[CountedFailure]]]:
     addressed = (failure for failure in failures if failure.destination)
     candidates = history.candidates(addressed, lambda failure: failure.destination, MIN_FAILURES)
     anchors = {destination: max(failure.seq for failure in own) for destination, own in candidates.items()}
@@ -96,7 +96,7 @@ def _find_destination_rises(
             yield destination, rise, _during(rise, candidates[destination])
 
 
-def _during(rise: Rise, failures: Sequence[FailedDelivery]) -> list[FailedDelivery]:
+def _during(rise: Rise, failures: Sequence[CountedFailure]) -> list[CountedFailure]:
     return [failure for failure in failures if failure.at + failure.delay_us >= rise.recent.start_at]
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.alerts.surges.history import (
     MAX_SAMPLE,
-    FailedDelivery,
+    CountedFailure,
     FailureHistory,
     group,
     sample_size,
@@ -23,11 +23,11 @@ _CLUSTER_US: Final = 4 * MINUTE
 _MAX_CLUSTER: Final = 100
 _MIN_SAMPLE: Final = 100
 
-Streaks = dict[tuple[str, str], list[FailedDelivery]]
+Streaks = dict[tuple[str, str], list[CountedFailure]]
 """The failures since the last success, by handler and tenant."""
 
 
-def find_streaks(history: FailureHistory, jobs: Sequence[FailedDelivery]) -> Streaks:
+def find_streaks(history: FailureHistory, jobs: Sequence[CountedFailure]) -> Streaks:
     """Return the failures of each handler and tenant whose jobs succeeded before, and now all fail."""
     candidates = history.candidates(jobs, lambda job: (job.handler, job.tenant), MIN_STREAK)
     anchors = [[*subject, max(failure.seq for failure in own)] for subject, own in candidates.items()]
@@ -44,7 +44,7 @@ def find_streaks(history: FailureHistory, jobs: Sequence[FailedDelivery]) -> Str
     return _without_shared(history, streaks, [job for job in jobs if (job.handler, job.tenant) not in steady])
 
 
-def _without_shared(history: FailureHistory, streaks: Streaks, jobs: Sequence[FailedDelivery]) -> Streaks:
+def _without_shared(history: FailureHistory, streaks: Streaks, jobs: Sequence[CountedFailure]) -> Streaks:
     """Leave out the streaks during which most other jobs failed too, as in an outage that has just ended."""
     periods, failures = history.read_periods(handler for handler, _ in streaks), group(jobs, lambda job: job.handler)
     remaining = {}
@@ -56,7 +56,7 @@ def _without_shared(history: FailureHistory, streaks: Streaks, jobs: Sequence[Fa
     return remaining
 
 
-def largest_cluster(failures: Sequence[FailedDelivery]) -> int:
+def largest_cluster(failures: Sequence[CountedFailure]) -> int:
     """Return the most of one tenant's sorted failures that count as one, as for an import with bad addresses."""
     times = [failure.at for failure in failures]
     return min(_MAX_CLUSTER, max(bisect_right(times, at + _CLUSTER_US) - index for index, at in enumerate(times)))

@@ -10,7 +10,7 @@ from typing import Final
 from redrive.alerts.conditions import PartialSurge, Surge
 from redrive.alerts.notices import shorten
 from redrive.alerts.surges.history import (
-    FailedDelivery,
+    CountedFailure,
 )
 from redrive.alerts.surges.shares import Rise
 from redrive.domain.handlers import WEBHOOK
@@ -33,7 +33,7 @@ def describe_surge(
     name: str,
     label: str,
     tenant: str | None,
-    failures: Sequence[FailedDelivery],
+    failures: Sequence[CountedFailure],
     rise: Rise | None = None,
     category: str = "",
 ) -> Surge:

@@ -48,6 +48,7 @@ class DeadGroup(NamedTuple):
     """The earliest time of failure, which for an imported message is before ``since_at``."""
     tenant: str | None
     """The tenant, if there is only one."""
+    newest_seq: int
 
     def merge(self, older: DeadGroup) -> DeadGroup:
         """Add the dead letters that have the same cause at another line."""
@@ -98,7 +99,7 @@ def add_dead_letters(
     is_capped = grouped == cap
     has_acknowledged = not is_capped and (total.more or total.count > grouped)
     listed = groups if is_exhaustive else groups[:_MAX_LISTED]
-    options = _find_options(tx, listed)
+    options = find_recovery_options(tx, [group.newest_seq for group in listed if group.cause.handler])
     for group in listed:
         scope = CauseScope("handler", group.cause.handler) if group.cause.handler else everything
         if group.cause.destination:
@@ -107,7 +108,7 @@ def add_dead_letters(
         tenants = [group.tenant] if group.tenant and not (is_capped or group.cause.destination) else []
         is_partly_expected = not is_capped and any(mark.cause == group.cause for mark in marks)
         since = f" --since {format_iso(group.failed_at)}" if has_acknowledged or is_partly_expected else ""
-        option = options.get(bytes(group.newest_id), RecoveryOption.NONE)
+        option = options.get(group.newest_seq, RecoveryOption.NONE)
         describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, option)
         detail = str(group.cause.filters)
         cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=detail)
@@ -141,13 +142,6 @@ def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool)
         group = DeadGroup(FailureCause.of(*row[:7]), *row[6:])
         groups[group.cause] = groups[group.cause].merge(group) if group.cause in groups else group
     return list(groups.values())
-
-
-def _find_options(tx: Tx, groups: Sequence[DeadGroup]) -> dict[bytes, RecoveryOption]:
-    """Return the recovery option of each failure's newest dead letter, by delivery ID."""
-    delivery_ids = b"".join(bytes(group.newest_id) for group in groups if group.cause.handler)
-    ids_by_seq: dict[int, bytes] = dict(tx.rows(sql("successor_seqs"), (delivery_ids,))) if delivery_ids else {}
-    return {bytes(ids_by_seq[seq]): option for seq, option in find_recovery_options(tx, ids_by_seq).items()}
 
 
 def _describe_group(

@@ -292,10 +292,11 @@ ORDER BY kind
 
 -- name: gates_of_handlers (postgres)
 -- The stored names of a tenant's scopes for single handlers. $1 tenant
-SELECT name FROM {schema}.gate WHERE kind = 3 AND right(name, length($1::text) + 1) = chr(31) || $1::text
+SELECT name FROM {schema}.gate WHERE kind = 3 AND strpos(name, chr(31)) > 0 AND split_part(name, chr(31), 2) = $1::text
 
 -- name: gates_of_handlers (sqlite)
-SELECT name FROM gate WHERE kind = 3 AND substr(name, -length(?1) - 1) = char(31) || ?1
+SELECT name FROM gate INDEXED BY gate_by_tenant
+WHERE kind = 3 AND instr(name, char(31)) > 0 AND substr(name, instr(name, char(31)) + 1) = ?1
 
 -- name: delivery_names (sqlite)
 -- The handler, destination and tenant of these deliveries. ?1 seqs (JSON array)

@@ -2,3 +2,5 @@
 -- the first such limit is set.
 
 ALTER TABLE {schema}.gate ADD COLUMN exempt smallint;   -- 1, or null if the scope inherits
+
+CREATE INDEX gate_by_tenant ON {schema}.gate (kind, split_part(name, chr(31), 2)) WHERE strpos(name, chr(31)) > 0;
