@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Callable, Sequence
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
@@ -99,7 +99,7 @@ def add_dead_letters(
     is_capped = grouped == cap
     has_acknowledged = not is_capped and (total.more or total.count > grouped)
     listed = groups if is_exhaustive else groups[:_MAX_LISTED]
-    options = find_recovery_options(tx, [group.newest_seq for group in listed if group.cause.handler])
+    options = cache(partial(find_recovery_options, tx, [group.newest_seq for group in listed if group.cause.handler]))
     for group in listed:
         scope = CauseScope("handler", group.cause.handler) if group.cause.handler else everything
         if group.cause.destination:
@@ -108,8 +108,7 @@ def add_dead_letters(
         tenants = [group.tenant] if group.tenant and not (is_capped or group.cause.destination) else []
         is_partly_expected = not is_capped and any(mark.cause == group.cause for mark in marks)
         since = f" --since {format_iso(group.failed_at)}" if has_acknowledged or is_partly_expected else ""
-        option = options.get(group.newest_seq, RecoveryOption.NONE)
-        describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, option)
+        describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, options)
         detail = str(group.cause.filters)
         cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=detail)
         blockers.add(cause, count, to_text("dlv", bytes(group.newest_id)), tenants)
@@ -150,7 +149,7 @@ def _describe_group(
     tenant: str | None,
     since: str,
     failures: Sequence[FailureGroup],
-    option: RecoveryOption,
+    read_options: Callable[[], dict[int, RecoveryOption]],
 ) -> Wording:
     if not group.cause.handler:
         remedy = "recover or acknowledge each endpoint's dead letters; list the endpoints"
@@ -163,7 +162,7 @@ def _describe_group(
     filters = group.cause.filters
     matching = (failure for failure in map(at_any_line, failures) if failure.filters == filters)
     commands = (failure.cancel_command or failure.recover_command for failure in matching)
-    command = next(commands, None) or f"redrive recover {_options(filters)}{option}"
+    command = next(commands, None) or f"redrive recover {_options(filters)}{read_options()[group.newest_seq]}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"
     all_tenants = " and without --tenant for all tenants" if tenant_option(tenant) and not group.owner else ""
     check = ", check that a second run is safe" if "--allow-in-doubt" in command else ""

@@ -1,4 +1,4 @@
--- The bounded reads from which alerts find surges. Failures are rows of FailedDelivery.
+-- The bounded reads from which alerts find surges. Failures are rows of CountedFailure.
 
 -- name: surge_dead_letters
 -- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
