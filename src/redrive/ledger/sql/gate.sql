@@ -45,7 +45,7 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
        (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
-FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name IN (SELECT key FROM json_each($1::text::json))
+FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name = ANY (ARRAY(SELECT key FROM json_each($1::text::json)))
 
 -- name: gate_list
 -- The gates of one origin, or else all except the inherited ones, as StoredGate. $1 kind or null $2 origin or null
