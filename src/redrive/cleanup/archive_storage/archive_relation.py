@@ -95,7 +95,7 @@ class ArchivedTable:
         self,
         table: sa.FromClause,
         values: Mapping[str, ColumnElement[Any]],
-        condition: Callable[[sa.FromClause], _Test] = lambda row: sa.true(),
+        condition: Callable[[sa.FromClause], _Test] | None = None,
     ) -> _Test:
         """Test whether a deleted row has ``values``, by column, and satisfies ``condition``.
 
@@ -113,7 +113,7 @@ class ArchivedTable:
             matches = sa.select(1).where(
                 row.c[_KEY].in_([key] if self.dialect == "postgres" else [key, sa.literal_column(ANY_KEY)]),
                 *((_texts_equal if name in retyped else columns_equal)(values[name], row.c[name]) for name in values),
-                condition(row),
+                condition(row) if condition else sa.true(),
             )
             # Without the offset, PostgreSQL would plan a join, which cannot use an index behind a security barrier.
             tests.append(sa.exists(matches.correlate_except(row).offset(0)))
