@@ -8,10 +8,11 @@ import threading
 import time
 from importlib import import_module
 from types import FrameType
-from typing import Any
+from typing import Any, Final
 
 from redrive.process.greenlets import is_patched, unpatched
 
+_RECENT_S: Final = 0.01
 _local = threading.local()
 
 
@@ -23,6 +24,7 @@ class ThreadHandle:
         self._greenlet: Any = import_module("gevent").getcurrent() if is_patched() else None
         has_clock = self._greenlet is None and hasattr(time, "pthread_getcpuclockid")
         self._cpu_clock = time.pthread_getcpuclockid(self.ident) if has_clock else None
+        self._recent_cpu_s = self._recent_until = 0.0
 
     @staticmethod
     def current() -> ThreadHandle:
@@ -47,6 +49,12 @@ class ThreadHandle:
             return 0.0 if self._cpu_clock is None else time.clock_gettime(self._cpu_clock)
         except OSError:  # the thread has exited
             return 0.0
+
+    def recent_cpu_s(self) -> float:
+        """Return a result of :meth:`cpu_s` that is at most 10 ms old. This saves a system call for each short job."""
+        if (now := time.monotonic()) >= self._recent_until:
+            self._recent_cpu_s, self._recent_until = self.cpu_s(), now + _RECENT_S
+        return self._recent_cpu_s
 
     def throw(self, error: type[BaseException]) -> None:
         """Raise ``error`` in the thread when it next runs Python code. Only a greenlet's blocking call is cut short."""

@@ -78,7 +78,7 @@ class RunningAttempt(LeaseGuard):
                 raise Withdrawn
             self.started = True
         thread = ThreadHandle.current()
-        self._cpu_start_s, self._thread = thread.cpu_s(), thread
+        self._cpu_start_s, self._thread = thread.recent_cpu_s(), thread
 
     def cpu_s(self) -> float:
         """Return the CPU seconds that the attempt's thread has used since :meth:`start` or :meth:`reset_cpu`."""
