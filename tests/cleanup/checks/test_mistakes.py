@@ -218,3 +218,20 @@ def test_counting_expired_rows_on_sqlite_does_not_rescan_the_hold_or_child_table
         assert count_sweep_rows(db, rows, 1_700_000_000_000_000).counts.held == size // 2
     swept.engine.dispose()
     assert len(steps) < size, "virtual machine instructions per row"
+
+
+@pytest.mark.parametrize(
+    ("column", "owner_type", "is_refused"),
+    [("last_entry_id", "Account", False), ("last_entry_id", "StorageEntry", True), ("previous_id", "Account", True)],
+)
+@pytest.mark.full_except("sqlite-last_entry_id-Account-False", "sqlite-previous_id-Account-True")
+def test_type_column_of_another_reference_does_not_make_a_child_polymorphic(
+    swept: Swept, column: str, owner_type: str, is_refused: bool
+) -> None:
+    swept.do(
+        "CREATE TABLE storage_entries (id INTEGER PRIMARY KEY, tenant TEXT, at TIMESTAMP)",
+        f"CREATE TABLE totals (id INTEGER PRIMARY KEY, {column} INTEGER, owner_id INTEGER, owner_type TEXT)",
+        f"INSERT INTO totals VALUES (1, 1, 1, '{owner_type}')",
+    )
+    policy = {**POLICY, "table": "storage_entries", "holds": False, "children": [{"table": "totals", "column": column}]}
+    assert any("owner_type" in finding for finding in swept.findings(notes=policy)) == is_refused

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
+from redrive.cleanup.catalog.graph import TableLink
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.database.columns import split_name, table_clause
@@ -47,13 +48,24 @@ def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem
         identifying_columns = [child_column for child_column, referred in link.pairs if child_column != referred]
         for column in _unconstrained_columns(catalog, link.table, link.parent):
             candidates = type_columns(catalog, link.table, link.parent) if column in identifying_columns else []
-            if candidates and not any(
-                candidate.name.lower() in where or candidate.name in link.columns for candidate in candidates
-            ):
+            if all(_belongs_to_other_reference(catalog, link, column, candidate) for candidate in candidates):
+                continue
+            if not any(candidate.name.lower() in where or candidate.name in link.columns for candidate in candidates):
                 name, value = candidates[0]
                 message = f"{link.table}.{column} looks polymorphic: rows with any {name} would be deleted"
                 hint = f"""add where = "{name} = '{value or "..."}'" to the child"""
                 yield True, message, f'{hint}, or where = "true" if all rows refer to {link.parent}'
+
+
+def _belongs_to_other_reference(catalog: SchemaCatalog, link: TableLink, column: str, candidate: TypeColumn) -> bool:
+    """Return whether a type column has its own ID column, and ``column`` is partly named after the parent.
+
+    For example, ``owner_type`` beside ``owner_id`` does not qualify a ``last_entry_id`` of ``storage_entries``.
+    """
+    ids = [name for name in catalog.columns(link.table) if catalog.type_column(link.table, name) == candidate.name]
+    names = re.sub(_ID_SUFFIX, "", to_snake_case(column)), to_snake_case(split_name(link.parent)[1])
+    column_noun, parent_noun = (singular_stem(name.rpartition("_")[2]) for name in names)
+    return bool(ids) and column not in ids and candidate.value is None and column_noun == parent_noun
 
 
 def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
