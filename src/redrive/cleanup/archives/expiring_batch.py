@@ -26,8 +26,8 @@ from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, split_name
-from redrive.cleanup.database.guard import hold_version, share_guard
-from redrive.cleanup.policies.policy import AfterDelete, RowHold
+from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
+from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
 from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
 from redrive.errors import ConfigError
@@ -126,9 +126,17 @@ class ExpiringBatch:
 
     # Legal holds
 
+    @property
+    def _guards(self) -> list[Holds]:
+        """The required guards. None stays narrowed, because an owner's tenant may no longer be known."""
+        guards = self._resolved.guards
+        return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
+
     def lock_holds(self) -> None:
         """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
         share_guard(self._db, self.header.sweep, self.header.tenant)
+        if any(isinstance(guard, NarrowedGuard) for guard in self._guards):
+            widen_guard(self._db)
         for relation in self._relations if self._graph.is_postgres else ():
             if relation.node.owners:
                 for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
@@ -136,7 +144,7 @@ class ExpiringBatch:
 
     def held_records(self) -> set[RecordKey]:
         """Return the records with a row that is held, directly or through a live owner."""
-        for guard in self._resolved.guards:
+        for guard in self._guards:
             hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
         held: set[RecordKey] = set()
         for relation in self._relations:

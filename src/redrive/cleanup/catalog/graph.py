@@ -18,7 +18,7 @@ from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
 from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
-from redrive.cleanup.database.guard import PeriodGuard
+from redrive.cleanup.database.guard import ANY_TENANT, NarrowedGuard, PeriodGuard
 from redrive.cleanup.database.times import is_before
 from redrive.cleanup.database.zones import (
     UTC_ONLY,
@@ -142,6 +142,13 @@ class InheritedHold(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.table}.{', '.join(self.columns)} inherits holds from {self.owner} ({self.holds})"
+
+
+class TenantColumns(NamedTuple):
+    """The columns that contain the tenant in a hold table, and in the rows that it protects."""
+
+    of_hold: str
+    of_row: str
 
 
 class UnlinkedRead(NamedTuple):
@@ -477,13 +484,16 @@ class Graph:
 
         If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
         """
-        guards = []
+        guards: list[Holds] = []
         for node in self.affected_nodes:
-            for protection in (
-                *node.protections,
-                *(inherited for owner in node.owners for inherited in owner.protections),
-            ):
-                if isinstance(protection.holds, Holds):
+            holders: list[Node | Owner] = [node, *node.owners]
+            for holder, protection in ((rows, source) for rows in holders for source in rows.protections):
+                if not isinstance(protection.holds, Holds):
+                    continue
+                if columns := self.narrowing_columns(holder, protection):
+                    table = protection.holds.table
+                    guards += [NarrowedGuard(table, tenant=name) for name in (columns.of_hold, ANY_TENANT)]
+                else:
                     any_tenant = protection.tenant and not protection.same_tenant
                     guards.append(
                         self._guard_for(protection.holds.table, None if any_tenant else protection.holds.tenant)
@@ -502,6 +512,37 @@ class Graph:
                         )
                     )
         return list(dict.fromkeys(guards))
+
+    def narrowing_columns(self, holder: Node | Owner, protection: Protection) -> TenantColumns | None:
+        """Return the columns by which a hold source can be guarded per tenant, although any tenant's hold may apply.
+
+        A batch compares each owner's column with its own tenant as it locks the owner, and widens its guard if they
+        differ. A policy's ``function`` is excluded, because it deletes late rows whose owners were never locked.
+        """
+        holds, path, policy = protection.holds, protection.tenant, self.policy
+        has_tenant = self.tenant is not None and not policy.sweeps_without_tenant
+        if not (self.is_postgres and has_tenant and policy.function is None and isinstance(holds, Holds)):
+            return None
+        if holds.tenant is None:
+            columns = self._tenant_object_columns(holder.table, holds, protection.names)
+        else:
+            columns = TenantColumns(holds.tenant, path.column) if path and not path.links else None
+        if columns is None or self._guard_for(holds.table, columns.of_hold).tenant is None:
+            return None
+        is_batch_tenant = not holder.path and self.tenant == TenantPath((), columns.of_row)
+        return columns if isinstance(holder, Owner) or is_batch_tenant else None
+
+    def _tenant_object_columns(self, table: str, holds: Holds, names: tuple[str, ...]) -> TenantColumns | None:
+        """Return the columns of a hold's ``object`` if it is the tenant, and both tables must spell it alike."""
+        policies = (self.policy, *self.policy.peers)
+        if not any((policy.tenant,) == names and holds in policy.all_holds for policy in policies):
+            return None
+        columns = TenantColumns(as_tuple(holds.object)[0], names[0])
+        types = self.types[holds.table][columns.of_hold], self.types[table][columns.of_row]
+        if any(getattr(column_type, "collation", None) for column_type in types):
+            return None
+        kinds = (sa.Integer, sa.Uuid, (sa.TEXT, sa.VARCHAR))
+        return columns if any(all(isinstance(column_type, kind) for column_type in types) for kind in kinds) else None
 
     def _condition_columns(self, table: str) -> tuple[str, ...]:
         """Return the columns of ``table`` that are named in the conditions which are on that table or name it."""

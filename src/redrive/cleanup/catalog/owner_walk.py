@@ -15,7 +15,7 @@ from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup.catalog.graph import Graph, Owner, OwnerStep, Protection
 from redrive.cleanup.catalog.joins import Test, with_planner_fence
-from redrive.cleanup.database.columns import columns_equal, correlated_expression
+from redrive.cleanup.database.columns import TEXT, columns_equal, correlated_expression
 
 _Columns = Sequence[ColumnElement[Any]]
 
@@ -40,6 +40,11 @@ class _WalkStop:
     arrivals: list[_Columns] = field(default_factory=list)
     """The referring columns of each step that leads here."""
 
+    @property
+    def protections(self) -> tuple[Protection, ...]:
+        """The hold sources of these rows themselves."""
+        return tuple(dict.fromkeys(source for owner in self.owners if not owner.path for source in owner.protections))
+
 
 def any_held_owner(
     graph: Graph, origins: Iterable[WalkOrigin], is_held: Callable[[Owner, Protection, FromClause], Test]
@@ -47,29 +52,45 @@ def any_held_owner(
     """Test whether any owner of the ``origins`` is held under one of its protections."""
 
     def is_held_at(stop: _WalkStop, row: FromClause) -> Test | None:
-        protections = dict.fromkeys(source for owner in stop.owners if not owner.path for source in owner.protections)
-        owner = Owner((stop.step,), tuple(protections))
+        protections = stop.protections
+        owner = Owner((stop.step,), protections)
         return or_(*(is_held(owner, protection, row) for protection in protections)) if protections else None
 
     walk = _OwnerWalk(graph, origins, is_held_at)
-    held_owners = sa.union_all(*(sa.select(result).where(result).correlate(None) for result in walk.results))
+    held_owners = sa.union_all(*(sa.select(result).where(result).correlate(None) for result in walk.results[0]))
     # On the union itself, SQLAlchemy would not correlate the CTEs with the enclosing query.
     return sa.select(held_owners.subquery()).add_cte(*walk.ctes, nest_here=True).exists()
 
 
-def lock_owners(graph: Graph, origins: Iterable[WalkOrigin]) -> list[sa.Select[Any]]:
+def lock_owners(
+    graph: Graph, origins: Iterable[WalkOrigin], tenant: ColumnElement[Any] | None = None
+) -> list[sa.Select[Any]]:
     """Return the PostgreSQL statement, if any is needed, that takes shared locks on the owners of locked ``origins``.
 
     It selects a checksum of their keys. If it follows one owner to the next, it has the option ``locks_chain``.
+    With the option ``compares_tenants``, its last column is true if an owner under a narrowed guard does not belong to
+    ``tenant``.
     """
 
     def hash_key(stop: _WalkStop, row: FromClause) -> ColumnElement[Any]:
         key = (row.c[name] for link in stop.step.links for name in link.referred)
         return func.hashtextextended(func.concat_ws(sa.literal_column("','"), *key), sa.literal_column("0"))
 
-    walk = _OwnerWalk(graph, origins, hash_key, lock=True)
-    checksums = sa.select(*(sa.select(func.sum(result)).scalar_subquery() for result in walk.results))
-    return [checksums.add_cte(*walk.ctes).execution_options(locks_chain=walk.is_chain)] if walk.results else []
+    def has_other_tenant(stop: _WalkStop, row: FromClause) -> Test | None:
+        owner = Owner((stop.step,), stop.protections)
+        names = {columns.of_row for source in owner.protections if (columns := graph.narrowing_columns(owner, source))}
+        if tenant is None or not names:
+            return None
+        batch_tenant = sa.cast(tenant, TEXT).collate("C")  # another spelling only widens the guard needlessly
+        return or_(*(sa.cast(row.c[name], TEXT).is_distinct_from(batch_tenant) for name in sorted(names)))
+
+    walk = _OwnerWalk(graph, origins, hash_key, has_other_tenant, lock=True)
+    hashes, mismatches = walk.results
+    checksums = sa.select(*(sa.select(func.sum(result)).scalar_subquery() for result in hashes))
+    if mismatches:
+        checksums = checksums.add_columns(or_(*(sa.exists().where(mismatch) for mismatch in mismatches)))
+    checksums = checksums.execution_options(locks_chain=walk.is_chain, compares_tenants=bool(mismatches))
+    return [checksums.add_cte(*walk.ctes)] if hashes else []
 
 
 class _OwnerWalk:
@@ -79,15 +100,14 @@ class _OwnerWalk:
         self,
         graph: Graph,
         origins: Iterable[WalkOrigin],
-        evaluate: Callable[[_WalkStop, FromClause], ColumnElement[Any] | None],
-        *,
+        *evaluators: Callable[[_WalkStop, FromClause], ColumnElement[Any] | None],
         lock: bool = False,
     ) -> None:
         self._graph = graph
         self._pending: dict[Hashable, _WalkStop] = {}
         self.ctes: list[sa.CTE] = []
-        self.results: list[ColumnElement[Any]] = []
-        """The CTE column with the value of ``evaluate`` for each stop's rows, unless it returned None."""
+        self.results: list[list[ColumnElement[Any]]] = [[] for _ in evaluators]
+        """For each evaluator, the CTE column with its value for each stop's rows, unless it returned None."""
         self.is_chain = False
         """Whether the walk follows the references of any owner."""
         for row, query, owners in origins:
@@ -97,12 +117,15 @@ class _OwnerWalk:
             # No other stop can lead to the one that has the longest way left.
             stop = pending.pop(max(pending, key=lambda key: max(len(owner.path) for owner in pending[key].owners)))
             row = graph.table(stop.step.parent).alias()
-            references, result = _onward_references(graph, row, stop.owners), evaluate(stop, row)
+            references = _onward_references(graph, row, stop.owners)
+            evaluated = (evaluate(stop, row) for evaluate in evaluators)
+            values = {number: value for number, value in enumerate(evaluated) if value is not None}
             self.is_chain |= stop.step.recursive or bool(references)
-            lookup: sa.Select[Any] = sa.select(*_labelled(references if result is None else [*references, result]))
+            lookup: sa.Select[Any] = sa.select(*_labelled([*references, *values.values()]))
             lookup = lookup.with_for_update(read=True) if lock else lookup
             cte = self._add_cte(self._look_up(stop.step, self._merge_arrivals(stop), row, lookup), stop.owners)
-            self.results += list(cte.c)[len(references) :]
+            for number, column in zip(values, list(cte.c)[len(references) :], strict=True):
+                self.results[number].append(column)
 
     def _add_cte(self, query: sa.Select[Any], owners: Sequence[Owner]) -> sa.CTE:
         """Add a query that begins with the :func:`_onward_references` to ``owners``, and pass these to their stops."""

@@ -513,7 +513,7 @@ class _Builder:
 
         Adding a hold waits for running delete batches, each of which covers one tenant. If both tenant columns have the
         same name, the ancestors must belong to the batch's tenant (``same_tenant``), so that a new hold waits for that
-        tenant's batches only. Otherwise it waits for the batches of all tenants.
+        tenant's batches only. Otherwise it may wait for other tenants' batches: see :meth:`Graph.narrowing_columns`.
         """
         protection = self._resolve_hold(steps[-1].parent, declaration)
         tenant, node_tenant = protection.tenant, self._tenant_of(node)

@@ -13,7 +13,7 @@ from sqlalchemy.schema import CreateColumn, CreateIndex, CreateTable
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup.database.columns import quote_table, split_name
-from redrive.cleanup.database.guard import EVERY_TENANT
+from redrive.cleanup.database.guard import ANY_TENANT, EVERY_TENANT
 from redrive.cleanup.database.tables import (
     GUARD,
     HOLD_CHANGE,
@@ -139,7 +139,8 @@ class Ddl:
         """
         schema, table = self._schema_of(holds.table), split_name(holds.table)[1]
         counter = self.qualified(HOLD_CHANGE)
-        column = sa.literal(EVERY_TENANT) if holds.tenant is None else sa.column(quoted_name(holds.tenant, True))
+        name = None if holds.tenant == ANY_TENANT else holds.tenant
+        column = sa.literal(EVERY_TENANT) if name is None else sa.column(quoted_name(name, True))
         tenant = sa.func.lower(sa.func.coalesce(sa.cast(column, Text), EVERY_TENANT)).label("tenant")
         tenants = sa.select(tenant).select_from(sa.table(quoted_name(table, True), schema=schema)).subquery("holds")
         uncounted = sa.select(tenants).where(~sa.exists().where(counter.c.tenant == tenants.c.tenant))

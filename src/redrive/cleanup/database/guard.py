@@ -12,6 +12,10 @@ PostgreSQL grants locks in order of arrival, so neither group starves. For the s
 batch that waits for the writers lock. A batch therefore first waits for each current writer individually, on a lock
 named after its transaction ID. A long transaction makes the batch time out there, where it delays nobody.
 
+Two names stand for no single tenant. Every batch locks ``EVERY_TENANT``, and a writer does if its holds may apply to
+any tenant. Conversely, every writer of a table with a :class:`NarrowedGuard` locks ``ANY_TENANT``, and a batch does if
+any tenant's holds may apply to its rows.
+
 The trigger function of earlier releases, ``redrive_guard_tenants``, holds the batches lock until its transaction ends,
 so it also excludes current batches. Batches of earlier releases ignore the writers lock. They refuse to run without
 that function's triggers, which is why the current function has another name.
@@ -39,6 +43,20 @@ from redrive.errors import ConfigError
 
 EVERY_TENANT: Final = ""
 """The guard's tenant name for holds that apply to all tenants."""
+ANY_TENANT: Final = "~any"
+"""The guard's tenant name for batches that depend on other tenants' holds, and the argument of its trigger.
+
+Triggers fire in order of name, so a writer waits for its own tenant's batches first. The trigger function of earlier
+releases reads the argument as a NULL column, and safely locks ``EVERY_TENANT``.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class NarrowedGuard(Holds):
+    """One of two guards, for a tenant column and for ``ANY_TENANT``, that replace a table's guard for every tenant.
+
+    A batch also accepts the guard for every tenant, which earlier releases installed.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +76,26 @@ def share_guard(db: Connection, sweep: str, tenant: str) -> None:
     """
     if dialect_of(db) == "sqlite":
         return
-    tenants = [EVERY_TENANT, *uuid_notations(tenant)]
+    _guard_tenants(db, sweep, [EVERY_TENANT, *uuid_notations(tenant)])
+
+
+def widen_guard(db: Connection) -> None:
+    """Extend :func:`share_guard` to all tenants' holds in the PostgreSQL tables that have a :class:`NarrowedGuard`.
+
+    Rolling back an enclosing savepoint undoes this.
+    """
+    # A second request would deadlock with the writers that are waiting for this batch.
+    if db.scalar(statement("mark_guard_widened")):
+        _guard_tenants(db, "", [ANY_TENANT])
+
+
+def widened(guard: Holds) -> Holds:
+    """Return the guard that suffices in place of ``guard`` after :func:`widen_guard`."""
+    is_replaced = isinstance(guard, NarrowedGuard) or guard == Holds(guard.table)
+    return NarrowedGuard(guard.table, tenant=ANY_TENANT) if is_replaced else guard
+
+
+def _guard_tenants(db: Connection, sweep: str, tenants: list[str]) -> None:
     if not _enter_guard(db, sweep, tenants, has_waited=False):
         db.execute(statement("await_writers"), {"tenants": tenants}).all()
         _enter_guard(db, sweep, tenants, has_waited=True)
@@ -102,6 +139,8 @@ def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None
     lacks_trigger, version, needs_merging = db.execute(statement("hold_version", dialect), parameters).one()
     if lacks_trigger and dialect == "sqlite":
         return None
+    if lacks_trigger and isinstance(holds, NarrowedGuard):
+        return hold_version(db, Holds(holds.table), tenant)
     if lacks_trigger:
         raise ConfigError(
             f"{holds.table} lacks the triggers that make a sweep wait for new holds",

@@ -20,6 +20,7 @@ from redrive.cleanup.catalog.graph import Graph, Node, Owner
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
 from redrive.cleanup.database.columns import TEXT, any_row, condition
+from redrive.cleanup.database.guard import widen_guard
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.process.shared_objects import create_dicts
 
@@ -72,7 +73,7 @@ class RowLocks:
         for node in graph.awaited_nodes:
             locks_by_depth[len(node.path)].append(lock_query(*self._rows_of(node)))
         levels = (sa.union_all(*locks_by_depth[depth]) for depth in sorted(locks_by_depth))
-        return [*levels, *lock_owners(graph, origins)]
+        return [*levels, *lock_owners(graph, origins, self._conditions.tenant)]
 
     @cached_property
     def late(self) -> dict[Node, LateLocks]:
@@ -82,7 +83,9 @@ class RowLocks:
             nodes = [near for near in dict.fromkeys([node, *node.altered, *node.set_null]) if near in graph.late_nodes]
             locks[node] = LateLocks(
                 {late: self._late_lock(late) for late in nodes},
-                lock_owners(graph, [self._origin(late, *self._rows_of(late)) for late in nodes]),
+                lock_owners(
+                    graph, [self._origin(late, *self._rows_of(late)) for late in nodes], self._conditions.tenant
+                ),
             )
         return locks
 
@@ -129,11 +132,14 @@ class RowLocks:
 
     def _origin(self, node: Node, table: sa.FromClause, which: Test) -> WalkOrigin:
         """Return the start of a walk from the rows matching ``which`` to their owners and to the tenants of both."""
-        paths = [path.steps for path in self._graph.tenant_paths(node)]
+        graph = self._graph
+        owners = [Owner(path.steps, ()) for path in graph.tenant_paths(node)]
         for owner in node.owners:
-            paths += [owner.path, *(owner.path + path.steps for path in self._graph.tenant_paths(owner))]
+            narrowed = tuple(source for source in owner.protections if graph.narrowing_columns(owner, source))
+            owners.append(Owner(owner.path, narrowed))
+            owners += [Owner(owner.path + path.steps, ()) for path in graph.tenant_paths(owner)]
         query = sa.select().select_from(table).where(which).correlate(None)
-        return WalkOrigin(table, query, [Owner(path, ()) for path in paths])
+        return WalkOrigin(table, query, owners)
 
 
 class LateRows:
@@ -172,12 +178,16 @@ def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any], max_rep
 
     A statement cannot see all that a writer committed while it waited, such as a chain of references that was
     redirected to a new row. So a statement that locks a chain is repeated until it finds no other rows.
+
+    If a locked owner belongs to another tenant, this also waits for every tenant's holds, and blocks new ones.
     """
     previous, locked, repeats = set[Any](), set(db.execute(lock, parameters)), 0
     while lock.get_execution_options().get("locks_chain") and locked != previous:
         if repeats == max_repeats:
             return False
         previous, locked, repeats = locked, set(db.execute(lock, parameters)), repeats + 1
+    if lock.get_execution_options().get("compares_tenants") and any(row[-1] for row in locked):
+        widen_guard(db)
     return True
 
 

@@ -30,6 +30,10 @@ WHERE :has_waited OR NOT EXISTS (
     SELECT FROM unnest(CAST(:tenants AS text[])) AS tenant, hashtextextended('redrive writers ' || lower(tenant), 0) AS writers
     WHERE CASE WHEN pg_try_advisory_lock(writers) THEN NOT pg_advisory_unlock(writers) ELSE true END)
 
+-- name: mark_guard_widened (postgres)
+-- Returns a row only the first time. Like the lock, the setting ends with the transaction or a savepoint's rollback.
+SELECT set_config('redrive.widened', 'on', true) WHERE current_setting('redrive.widened', true) IS DISTINCT FROM 'on'
+
 -- name: guard_alone (postgres)
 SELECT pg_advisory_xact_lock(hashtextextended(lower(:name), 0))
 
@@ -66,8 +70,8 @@ BEGIN
             HAVING sum(weight) <> 0 OR NOT bool_and(fields ?& watched)
             ORDER BY 1);
         INSERT INTO redrive_hold_change (tenant, changes) SELECT unnest(names), 1;
-    ELSIF TG_NARGS = 0 THEN
-        names := ARRAY[''];
+    ELSIF TG_NARGS = 0 OR TG_ARGV[0] = '~any' THEN
+        names := ARRAY[coalesce(TG_ARGV[0], '')];
         INSERT INTO redrive_hold_change (tenant, changes) SELECT '', 1 FROM placed LIMIT 1;
     ELSE
         names := ARRAY(SELECT DISTINCT lower(coalesce(to_jsonb(placed) ->> TG_ARGV[0], '')) FROM placed ORDER BY 1);
@@ -86,7 +90,7 @@ BEGIN
         names := ARRAY[''];
     END IF;
     FOREACH name IN ARRAY names LOOP
-        IF name <> '' THEN
+        IF name NOT IN ('', '~any') THEN
             locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);
             IF name <> ALL (locked) THEN
                 IF cardinality(locked) < 100 THEN
