@@ -438,6 +438,39 @@ def test_rare_event_type_is_judged_by_all_its_endpoints_among_busier_ones(mailer
     assert mailer.news("4m").count("surge") == surges
 
 
+@pytest.mark.parametrize(
+    ("url", "outcome", "accepting", "surges"),
+    [
+        ("postgres", BUSY, TENANTS[6:7], 1),
+        ("sqlite", REFUSED, TENANTS[6:7], 1),
+        ("postgres", REFUSED, TENANTS[6:13], 0),
+        ("sqlite", BUSY, TENANTS[:6], 0),
+    ],
+    indirect=["url"],
+)
+def test_rare_event_type_is_judged_however_many_deliveries_follow(mailer, monkeypatch, outcome, accepting, surges):
+    monkeypatch.setattr(history, "_MAX_SCANNED", 10)
+    mailer.add_endpoints(TENANTS[:13])
+    mailer.publish(TENANTS[:6], outcome, "order.refunded")
+    mailer.clock.advance(0.1)
+    mailer.publish(accepting, event_type="order.refunded")
+    mailer.publish(TENANTS[:13] * 6)
+    assert mailer.news("4m").count("surge") == surges
+
+
+@sqlite_only
+def test_retries_at_endpoints_do_not_displace_a_handlers_retrying_jobs(mailer, monkeypatch):
+    monkeypatch.setattr(history, "MAX_SAMPLE", 2)
+    monkeypatch.setattr("redrive.ledger.stats.failures._NEWEST", 2)
+    mailer.add_endpoints(TENANTS[:3])
+    mailer.send(TENANTS[:6], BUSY)
+    mailer.publish(TENANTS[:3], BUSY)
+    mailer.clock.advance("4m")
+    report = mailer.app.insight.health()
+    arguments = (report.now_at, report.blockers, report.now_at)
+    assert len(mailer.app.ledger.read_sync(lambda tx: history.FailureHistory(tx, *arguments).read_failures())) == 6
+
+
 @sqlite_only
 def test_steady_failures_that_late_retries_cure_are_no_surge(mailer):
     for _ in range(4):

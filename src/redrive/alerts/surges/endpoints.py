@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -47,34 +48,53 @@ def find_endpoint_surges(history: FailureHistory) -> list[Surge]:
     rows = [_Endpoint(*row) for row in history.tx.rows(sql("surge_endpoints"), (history.now - LASTING_US - DAY,))]
     if not rows:
         return []
-    suspects = history.read_failed_destinations() | {row.id for row in rows if row.failing_since}
+    endpoints = {row.id: row for row in rows}
+    failures = [failure for failure in history.read_endpoint_failures() if failure.destination in endpoints]
+    suspects = {failure.destination for failure in failures} | {row.id for row in rows if row.failing_since}
     rows.sort(key=lambda row: (row.id not in suspects, -row.newest_seq))
     size, results = sample_size(2 * len(rows), _MAX_DELIVERIES), list[DeliveryResult]()
     start, end = 0, sum(row.id in suspects for row in rows) + _FIRST_SAMPLE
     while True:
         results += history.read_results({row.id: row.newest_seq for row in rows[start:end]}, size)
         results.sort(key=lambda result: result.at)
-        surges = _judge(history, {row.id: row for row in rows[:end]}, results)
+        surges = _judge(history, endpoints, results, failures)
         if not surges or end >= len(rows):
             return surges
         start, end = end, 4 * end
 
 
 def _judge(
-    history: FailureHistory, endpoints: Mapping[str, _Endpoint], results: Sequence[DeliveryResult]
+    history: FailureHistory,
+    endpoints: Mapping[str, _Endpoint],
+    results: Sequence[DeliveryResult],
+    failures: Sequence[DeliveryResult],
 ) -> list[Surge]:
-    """Apply the rule to the sorted results of all event types together, and to those of each type."""
+    """Apply the rule to the sorted newest ``results`` of all event types together, and to those of each type.
+
+    A rare type's ``failures`` can be older than these. If they suggest a surge, all the type's successes are read too.
+    """
     succeeded_at = {result.destination: result.at for result in results if not result.failed_attempts}
     states = [row._replace(succeeded_at=succeeded_at.get(row.id, 0)) for row in endpoints.values()]
     for_all_types, by_type = _fail_together(history.now, states, 1), {}
     minimum = min(2, sum(row.failing_since is None for row in states))  # a type's only subscriber is one of many
-    for event_type, own in group(results, lambda result: result.event_type).items():
-        failures = [result for result in own if result.failed_attempts]
-        if event_type and failures and (for_all_types or not history.is_quiet(failures)):
-            by_endpoint = group(own, lambda result: result.destination)
-            states = [_state_after(endpoints[endpoint], sent) for endpoint, sent in by_endpoint.items()]
-            if together := _fail_together(history.now, states, minimum):
-                by_type[event_type] = together
+
+    def judge_type(own: Sequence[DeliveryResult]) -> list[_Endpoint]:
+        own = sorted(result for result in own if result.destination in endpoints)
+        failed = [result for result in own if result.failed_attempts]
+        if not failed or (history.is_quiet(failed) and not for_all_types):
+            return []
+        by_endpoint = group(own, lambda result: result.destination).items()
+        return _fail_together(history.now, [_state_after(endpoints[key], sent) for key, sent in by_endpoint], minimum)
+
+    sampled = group(results, lambda result: result.event_type)
+    earlier = group((Counter(failures) - Counter(results)).elements(), lambda result: result.event_type)
+    for event_type in sorted(filter(None, {*sampled, *earlier})):
+        together, known = judge_type(sampled[event_type]), sampled[event_type] + earlier[event_type]
+        if earlier[event_type] and not (together or for_all_types) and (suspected := judge_type(known)):
+            since_at = min(row.failing_since or 0 for row in suspected)
+            together = judge_type(known + history.read_successes(event_type, since_at - DAY))
+        if together:
+            by_type[event_type] = together
     if for_all_types and len(by_type) > 1:
         by_type = {}
     failed = list({row.id: row for rows in (*by_type.values(), for_all_types) for row in rows}.values())

@@ -1,4 +1,4 @@
-"""The bounded reads of a search for surges, and whether the failures that they return still continue.
+"""The reads of a search for surges, and whether the failures that they return still continue.
 
 The subjects share a budget of deliveries to read, so that those which always fail cannot displace the others.
 """
@@ -14,9 +14,10 @@ from redrive.alerts.surges.shares import MIN_FAILURES, Period
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.insight.health.records import BlockerCode, WorkBlocker
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ALL_ROWS, sql
 from redrive.ledger.stats.attempt_history import complete_since
-from redrive.ledger.stats.failures import find_backlog
+from redrive.ledger.stats.cached_reads import with_cached_reads
+from redrive.ledger.stats.failures import find_waiting
 from redrive.ledger.tx import Tx, int_array
 
 K = TypeVar("K", bound=Hashable)
@@ -29,9 +30,8 @@ RETRY_US: Final = 3 * MINUTE
 """Time that retries have to cure a failure before it counts."""
 _MAX_SCANNED: Final = 100_000
 """Number of dead letters to scan, and of deliveries that the subjects of one kind share."""
-_MAX_RECENT: Final = 100_000
 MAX_SAMPLE: Final = 2_000
-"""Number of deliveries that are read of one subject, or of the retrying ones."""
+"""Number of deliveries that are read of one subject."""
 
 
 class CountedFailure(NamedTuple):
@@ -62,7 +62,7 @@ class FailureHistory:
     """Reads within one transaction, given the current ``incidents`` and the time of the previous search."""
 
     def __init__(self, tx: Tx, now: int, incidents: Sequence[WorkBlocker], searched_at: int) -> None:
-        self.tx, self.now, self._searched_at = tx, now, searched_at
+        self.tx, self.now, self._searched_at = with_cached_reads(tx), now, searched_at
         self._failing = {blocker.name for blocker in incidents if blocker.code is BlockerCode.FAILING}
         self._minutes_since = (now - 2 * HOUR) // HOUR * HOUR
 
@@ -71,7 +71,7 @@ class FailureHistory:
         rows = self.tx.rows(sql("surge_dead_letters"), (_MAX_SCANNED, ALERT, self.now - _HISTORY_US))
         failures = [CountedFailure(*row) for row in rows]
         if self._failing:
-            seqs, _ = find_backlog(self.tx, self.now, None, MAX_SAMPLE, _MAX_SCANNED)
+            seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
             retrying = self.tx.rows(sql("surge_retrying"), (int_array(self.tx, seqs), self.now - RETRY_US))
             failing = (CountedFailure(*row) for row in retrying if not self._failing.isdisjoint(row[2:5]))
             failures += (failure._replace(delay_us=RETRY_US) for failure in failing)
@@ -82,9 +82,16 @@ class FailureHistory:
         unscanned = (at for (at,) in self.tx.rows(sql("surge_unscanned_death"), (_MAX_SCANNED,)))
         return self.period_start(max(self.now - _HISTORY_US, complete_since(self.tx), *unscanned))
 
-    def read_failed_destinations(self) -> set[str]:
-        """Return the destinations of the recent deliveries that are dead or retrying."""
-        return {destination for (destination,) in self.tx.rows(sql("surge_failed_destinations"), (_MAX_RECENT,))}
+    def read_endpoint_failures(self) -> list[DeliveryResult]:
+        """Return every open failure that could be part of a surge, and that its endpoint's streak does not show."""
+        seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
+        params = (int_array(self.tx, seqs), max(self.now - LASTING_US, complete_since(self.tx)))
+        return list(map(DeliveryResult._make, self.tx.rows(sql("surge_endpoint_failures"), params)))
+
+    def read_successes(self, event_type: str, since_at: int) -> list[DeliveryResult]:
+        """Return each destination's newest success with an event type. This scans all the events since a time."""
+        rows = self.tx.rows(sql("surge_type_successes"), (event_type, since_at))
+        return [DeliveryResult._make(row) for row in rows if row[0]]
 
     def read_results(self, anchors: Mapping[str, int], size: int) -> list[DeliveryResult]:
         """Return ``size`` results on each side of each destination's seq, as far back as retention has deleted none."""
@@ -129,7 +136,7 @@ class FailureHistory:
         return at - at % (MINUTE if at >= self._minutes_since else HOUR)
 
 
-def group(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group(items: Iterable[T], key: Callable[[T], K]) -> defaultdict[K, list[T]]:
     groups = defaultdict(list)
     for item in items:
         groups[key(item)].append(item)

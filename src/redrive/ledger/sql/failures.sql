@@ -66,6 +66,27 @@ SELECT group_concat(seq) FROM (
   ORDER BY dead_letter DESC LIMIT ?1
 )
 
+-- name: failures_dead_by_age (postgres)
+-- JSON arrays of the open dead letters' seqs, negated if expected: one for each tenant before a time, and one for the rest.
+-- The order of death is nearly that of the table, so this reads few pages. $1 time $2 cap for each index
+SELECT CASE WHEN died_at < $1::bigint THEN tenant END COLLATE "C", json_agg(CASE WHEN mark IS NULL THEN seq ELSE -seq END)::text FROM (
+  (SELECT tenant, seq, died_at, mark FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL
+   ORDER BY died_at LIMIT $2::bigint)
+  UNION ALL
+  (SELECT tenant, seq, died_at, mark FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NOT NULL
+   ORDER BY mark, died_at LIMIT $2::bigint)
+) AS letters GROUP BY 1
+
+-- name: failures_dead_by_age (sqlite)
+SELECT CASE WHEN died_at < ?1 THEN tenant END, json_group_array(CASE WHEN mark IS NULL THEN seq ELSE -seq END)
+FROM (SELECT tenant, seq, died_at, mark FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?2)
+GROUP BY 1
+
+-- name: failures_ordered
+-- $1 seqs
+SELECT seq FROM {schema}.delivery_state
+WHERE seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value))) AND blocked_us IS NOT NULL
+
 -- name: failures_newest
 -- The seqs of the newest deliveries. $1 cap
 SELECT seq FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint
@@ -155,8 +176,7 @@ WITH failed AS MATERIALIZED (
   FROM json_array_elements_text($1::text::json) AS j (seq)
   CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
   LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope, l.mark FROM {schema}.dead_letter l
-                     WHERE s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation
-                       AND l.state || '' = 'open' OFFSET 0) l ON true
+                     WHERE s.disposition = 4 AND l.seq = s.seq AND l.state || '' = 'open' OFFSET 0) l ON true
   CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.event_seq FROM {schema}.delivery d
                       WHERE d.seq = s.seq OFFSET 0) d
   LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = s.seq ORDER BY a.fence DESC LIMIT 1) a ON true
@@ -206,7 +226,7 @@ WITH failed AS MATERIALIZED (
              SELECT q.key_id FROM order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
            LIMIT 10000) AS behind) END AS blocked
   FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
-  LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation AND +l.state = 'open'
+  LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND +l.state = 'open'
   CROSS JOIN delivery d ON d.seq = s.seq
   LEFT JOIN attempt a ON a.seq = s.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = s.seq)
   WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)

@@ -1,4 +1,4 @@
--- The bounded reads from which alerts find surges. Failures are rows of CountedFailure.
+-- The reads from which alerts find surges. Failures are rows of CountedFailure.
 
 -- name: surge_dead_letters
 -- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
@@ -104,9 +104,44 @@ SELECT t.destination_id, t.tenant, t.name, t.seq, f.first_at, coalesce(f.failure
 FROM endpoints t LEFT JOIN {schema}.failure_streak f ON f.destination_id = t.destination_id AND f.failures > 0
 WHERE (SELECT first_due_at FROM {schema}.delivery d WHERE d.seq = t.seq) >= $1::bigint
 
--- name: surge_failed_destinations
--- The destinations that have a dead or retrying delivery among the newest. $1 deliveries to scan
-SELECT DISTINCT (SELECT destination FROM {schema}.delivery d WHERE d.seq = failed.seq)
-FROM (SELECT max(seq) AS seq
-      FROM (SELECT seq, flow, disposition, last_category FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint) AS s
-      WHERE disposition IN (0, 1, 4) AND last_category IS NOT NULL GROUP BY flow) AS failed
+-- name: surge_endpoint_failures
+-- Rows of DeliveryResult for the endpoints' open dead letters and retrying deliveries, apart from those in a current
+-- streak of failures. Flag 128 marks a snooze. $1 seqs of the retrying deliveries $2 earliest failure
+WITH letters AS MATERIALIZED (
+  SELECT seq, generation, attempts, destination, first_at FROM {schema}.dead_letter
+  WHERE state = 'open' AND acknowledged_at IS NULL AND died_at >= $2::bigint AND handler = 'webhook'
+  UNION ALL
+  SELECT seq, generation, attempts, destination, first_at FROM {schema}.dead_letter
+  WHERE state = 'open' AND acknowledged_at IS NOT NULL AND died_at >= $2::bigint AND handler = 'webhook'
+  UNION ALL
+  SELECT s.seq, s.generation, s.attempt, d.destination, d.first_due_at
+  FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+  WHERE s.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value))) AND d.seq = s.seq
+    AND d.handler = 'webhook'
+), failed AS MATERIALIZED (
+  SELECT seq, destination, attempts,
+         (SELECT min(a.ended_at + 0) FROM {schema}.attempt a
+          WHERE a.seq = l.seq AND a.generation = l.generation AND a.flags & 128 = 0) AS failed_at
+  FROM letters l
+  WHERE destination IN (SELECT destination_id FROM {schema}.managed_endpoint)
+    AND NOT EXISTS (SELECT 1 FROM {schema}.failure_streak f
+                    WHERE f.destination_id = l.destination AND f.failures > 0 AND f.first_at <= l.first_at)
+)
+SELECT failed_at, destination,
+       (SELECT event_type FROM {schema}.event e
+        WHERE e.event_seq = (SELECT d.event_seq FROM {schema}.delivery d WHERE d.seq = failed.seq)),
+       greatest(attempts, 1)
+FROM failed WHERE failed_at >= $2::bigint
+
+-- name: surge_type_successes
+-- Rows of DeliveryResult for each destination's newest success with an event type. This scans the events since a time.
+-- $1 event type $2 time
+SELECT (SELECT max(a.ended_at + 0) FROM {schema}.attempt a WHERE a.seq = newest.seq), destination, $1::text, 0
+FROM (
+  SELECT d.destination || '' AS destination, max(d.seq) AS seq FROM {schema}.event e CROSS JOIN {schema}.delivery d
+  WHERE e.event_seq > coalesce((SELECT event_seq FROM {schema}.event WHERE accepted_at < $2::bigint
+                                ORDER BY event_seq DESC LIMIT 1), 0)
+    AND e.event_type = $1::text AND d.event_seq = e.event_seq
+    AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3)
+  GROUP BY 1
+) AS newest

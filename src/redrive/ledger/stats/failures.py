@@ -15,7 +15,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import load
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 BUCKET_US: Final = 5 * MINUTE
 BUCKETS: Final = 12
@@ -69,6 +69,33 @@ class FailureCount(NamedTuple):
     oldest_dead_seq: int | None = None
     newest_dead_seq: int | None = None
 
+    def merge(self, other: FailureCount) -> FailureCount:
+        """Add the count of other deliveries with the same subject and cause."""
+        return self._replace(
+            waiting=self.waiting + other.waiting,
+            dead=self.dead + other.dead,
+            postponed=self.postponed + other.postponed,
+            first_at=min(self.first_at, other.first_at),
+            last_at=max(self.last_at, other.last_at),
+            repeated=self.repeated + other.repeated,
+            repeated_since_at=_least(self.repeated_since_at, other.repeated_since_at),
+            oldest_dead_at=_least(self.oldest_dead_at, other.oldest_dead_at),
+            newest_seq=max(self.newest_seq, other.newest_seq),
+            newest_worker=_greatest(self.newest_worker, other.newest_worker),
+            series=tuple(own + added for own, added in zip(self.series, other.series, strict=True)),
+            blocked=self.blocked + other.blocked,
+            oldest_dead_seq=_least(self.oldest_dead_seq, other.oldest_dead_seq),
+            newest_dead_seq=_greatest(self.newest_dead_seq, other.newest_dead_seq),
+        )
+
+
+def _least(*values: int | None) -> int | None:
+    return min((value for value in values if value is not None), default=None)
+
+
+def _greatest(*values: int | None) -> int | None:
+    return max((value for value in values if value is not None), default=None)
+
 
 class Success(NamedTuple):
     """The last known success of a handler for one destination and tenant. The tenant is None if it is unknown."""
@@ -98,12 +125,29 @@ def find_backlog(tx: Tx, now: int, tenant: str | None, max_failed: int, max_scan
     The result has up to ``max_failed`` waiting deliveries, found among ``max_scanned``, and as many dead letters. A
     truncated result also has the newest deliveries, so that a large old failure does not hide a new one.
     """
-    params = (json.dumps(load.waiting_routes(tx)), *share_range(tenant), max_scanned + 1, now)
-    scanned, waiting_text = tx.rows(sql("failures_waiting"), params)[0]
-    waiting, dead = json.loads(f"[{waiting_text or ''}]"), dead_seqs(tx, tenant, max_failed + 1)
-    if scanned <= max_scanned and max(len(waiting), len(dead)) <= max_failed:
+    waiting, is_complete = find_waiting(tx, now, tenant, max_scanned)
+    dead = dead_seqs(tx, tenant, max_failed + 1)
+    if is_complete and max(len(waiting), len(dead)) <= max_failed:
         return waiting + dead, True
     return list(dict.fromkeys([*waiting[:max_failed], *dead[:max_failed], *_newest_seqs(tx, tenant)])), False
+
+
+def find_waiting(tx: Tx, now: int, tenant: str | None, max_scanned: int) -> tuple[list[int], bool]:
+    """Return the seqs of the unfinished deliveries that have an earlier outcome, and whether that is all of them."""
+    params = (json.dumps(load.waiting_routes(tx)), *share_range(tenant), max_scanned + 1, now)
+    scanned, text = tx.rows(sql("failures_waiting"), params)[0]
+    return json.loads(f"[{text or ''}]"), scanned <= max_scanned
+
+
+def split_dead_seqs(tx: Tx, at: int, limit: int) -> tuple[list[int], dict[str, list[int]]]:
+    """Return the seqs of the open dead letters since a time, and each tenant's earlier ones, negated if expected."""
+    seqs = {tenant: sorted(json.loads(text)) for tenant, text in tx.rows(sql("failures_dead_by_age"), (at, limit))}
+    return [abs(seq) for seq in seqs.pop(None, [])], seqs
+
+
+def find_ordered(tx: Tx, seqs: Sequence[int]) -> set[int]:
+    """Return the seqs of those deliveries that have a sequence or a lock."""
+    return {seq for (seq,) in tx.rows(sql("failures_ordered"), (int_array(tx, seqs),))} if seqs else set()
 
 
 def dead_seqs(tx: Tx, tenant: str | None, limit: int) -> list[int]:
