@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from redrive.alerts.harm import Example, FailedWork, scope_id
 from redrive.domain.actor import DEFAULT_TENANT
@@ -55,6 +55,9 @@ class Surge(WorkBlocker):
     """A rise in a subject's share of failures. Only notices report these, with the code ``surge``."""
 
     __slots__ = ()
+
+    def as_dict(self) -> dict[str, Any]:
+        return {**super().as_dict(), "code": _SURGE}
 
 
 class PartialSurge(Surge):

@@ -6,7 +6,7 @@ from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import Final
 
-from redrive.alerts.notices import AlertNotice, opened_notice
+from redrive.alerts.notices import DIGEST, AlertNotice, opened_notice
 from redrive.domain.identity import derive_id
 from redrive.domain.text import plural
 from redrive.domain.units import HOUR
@@ -27,15 +27,12 @@ def digest_notice(
     if not causes or now - (since_at := min(cause.since_at for cause in causes)) < _MIN_AGE_US:
         return None
     digest_id = "alr_" + derive_id("blocker", "digest", environment, format_iso(now)[:10])[:8].hex()
-    notice = opened_notice(digest_id, causes, environment, now)
-    listed = [opened_notice(digest_id, [_with_age(cause, now)], environment, now) for cause in causes[:_MAX_LISTED]]
     return {
-        **notice,
-        "code": "digest",
+        **opened_notice(digest_id, [_with_age(cause, now) for cause in causes], environment, now, listed=_MAX_LISTED),
+        "code": DIGEST,
         "summary": f"{plural(len(causes), 'open cause')}, the oldest for {format_span(now - since_at)}",
         "remedy": "recover, cancel or acknowledge this work when there is time; list all causes",
         "command": current_hints().apply("redrive status"),
-        "blockers": [entry["blockers"][0] for entry in listed],
     }
 
 

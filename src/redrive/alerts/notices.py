@@ -54,10 +54,16 @@ class AlertNotice(TypedDict):
 
 
 def opened_notice(
-    alert_id: str, blockers: Sequence[WorkBlocker], environment: str, now: int, update: int = 0
+    alert_id: str,
+    blockers: Sequence[WorkBlocker],
+    environment: str,
+    now: int,
+    update: int = 0,
+    listed: int = _MAX_LISTED,
 ) -> AlertNotice:
     """Describe an alert that has had ``update`` notices. The most important of the ``blockers`` comes first."""
     first, hints = blockers[0], current_hints()
+    entries = [blocker.as_dict() for blocker in blockers[:listed]]
     return AlertNotice(
         id=alert_id,
         status="opened",
@@ -65,17 +71,14 @@ def opened_notice(
         confirmed=True,
         environment=environment,
         at=format_iso(now),
-        code=first.code.value,
+        code=entries[0]["code"],
         summary=first.summary + (f" (and {plural(len(blockers) - 1, 'more incident')})" if len(blockers) > 1 else ""),
         count=len(blockers),
         waiting=sum(blocker.waiting.count for blocker in blockers),
         since_at=format_iso(min(blocker.since_at for blocker in blockers)),
         remedy=hints.apply(first.remedy) + (f" ({hints.password_note})" if hints.password_note else ""),
         command=hints.apply(first.command or "redrive status"),
-        blockers=[
-            {**blocker.as_dict(), "command": blocker.command and hints.apply(blocker.command)}
-            for blocker in blockers[:_MAX_LISTED]
-        ],
+        blockers=[{**entry, "command": entry["command"] and hints.apply(entry["command"])} for entry in entries],
         muted_until=None,
     )
 

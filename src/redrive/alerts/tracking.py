@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Container, Iterator, Mapping, 
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final, NamedTuple
 
-from redrive.alerts.conditions import SAME_START_US, Condition, Incidents, Surge, sole_victim
+from redrive.alerts.conditions import SAME_START_US, Condition, Incidents, sole_victim
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -46,7 +46,7 @@ class Alert:
 
     opened_at: int
     notified_at: int
-    """Only workers of 0.9.0 read this."""
+    """Only workers of 0.9.0 read these two times, which they require."""
     is_confirmed: bool = True
     death_times: list[int] = field(default_factory=list)
     """The first and the last death among the conditions that have ended, if any was about dead work."""
@@ -171,7 +171,7 @@ class AlertTracker:
             else:
                 blockers = self._report(alert_id, plan.condition, incidents, now)
                 update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
-                notices[alert_id] = _name_surges(opened_notice(alert_id, blockers, environment, now, update), blockers)
+                notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update)
             self.sent.append((now, alert_id))
             if (next_news_at := self._budget_allows_at(_NEWS_BUDGET)) > now:
                 notices[alert_id] = muting_notice(notices[alert_id], next_news_at)
@@ -281,13 +281,6 @@ def _is_further_surge(earlier: Condition, surge: WorkBlocker) -> bool:
     if not (earlier.is_surge and earlier.alert_id and earlier.missing_since):
         return False
     return surge.since_at > (earlier.last_died_at or earlier.missing_since) + SAME_START_US
-
-
-def _name_surges(notice: AlertNotice, blockers: Sequence[WorkBlocker]) -> AlertNotice:
-    for blocker, entry in zip(blockers, notice["blockers"], strict=False):
-        if isinstance(blocker, Surge):
-            entry["code"] = "surge"
-    return {**notice, "code": notice["blockers"][0]["code"]}
 
 
 def _observe_deaths(condition: Condition, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
