@@ -461,7 +461,7 @@ def test_rare_event_type_is_judged_however_many_deliveries_follow(mailer, monkey
 @sqlite_only
 def test_retries_at_endpoints_do_not_displace_a_handlers_retrying_jobs(mailer, monkeypatch):
     monkeypatch.setattr(history, "MAX_SAMPLE", 2)
-    monkeypatch.setattr("redrive.ledger.stats.failures._NEWEST", 2)
+    monkeypatch.setattr("redrive.ledger.stats.failures._newest_seqs", lambda *args: [])
     mailer.add_endpoints(TENANTS[:3])
     mailer.send(TENANTS[:6], BUSY)
     mailer.publish(TENANTS[:3], BUSY)

@@ -18,13 +18,12 @@ from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_REVIEW, DutyKind
+from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, DutyKind
 from redrive.ledger.tx import Tx
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
-_TURN: Final = "alert survey"
 _EARLIER_TURN: Final = "alerts"
 """The turn of releases up to 0.9.0. Each survey postpones it, so that two sets of rules never alternate."""
 _EARLIER_WAIT_US: Final = 60 * SECOND
@@ -70,7 +69,7 @@ class AlertDuty(Duty):
         return DutyResult(worked=has_sent)
 
     def _acquire_turn(self, final: bool) -> bool:
-        if try_acquire_turn(self._ledger, _TURN, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
+        if try_acquire_turn(self._ledger, ALERT_SURVEY, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
             return True
         if final and self._has_new_outcomes:  # this may be the last worker
             self._has_new_outcomes = False
@@ -83,7 +82,10 @@ class AlertDuty(Duty):
         store.record_survey(self._ledger, survey_for_alerts)
         now = self._ledger.estimate()
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
-        turns = [(_TURN, now + rest_us - _TAKEOVER_S * SECOND), (_EARLIER_TURN, now + rest_us + _EARLIER_WAIT_US)]
+        turns = [
+            (ALERT_SURVEY, now + rest_us - _TAKEOVER_S * SECOND),
+            (_EARLIER_TURN, now + rest_us + _EARLIER_WAIT_US),
+        ]
         self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
 
     async def _send(self) -> bool:

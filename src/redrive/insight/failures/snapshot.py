@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import SECOND
+from redrive.insight.failures.old_letters import count_backlog, write_summaries
 from redrive.insight.failures.records import (
     AffectedTenant,
     DeadLetterTotal,
@@ -34,9 +35,11 @@ from redrive.insight.failures.survey import (
     FailureSurvey,
     Reader,
     ScanLimits,
-    is_small_backlog,
+    assess_counts,
+    fits_limits,
     survey_failures,
 )
+from redrive.insight.health.dead_groups import summarize_old_groups
 from redrive.insight.health.stuck_tenants import StuckReason
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
@@ -156,15 +159,14 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> bool:
     estimate = ledger.estimate()
     with contextlib.suppress(_Stopped):
         now = read(lambda tx: ledger_now(tx, estimate))
-        is_small = read(lambda tx: is_small_backlog(tx, now, LIVE_LIMITS))
-        if is_small or (sample := survey_failures(read, now, LIVE_LIMITS).report).complete:
+        if fits_limits(read, now, LIVE_LIMITS):
             if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
                 ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
             return True
         if try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
             _store_snapshot(ledger, read, now)
         else:
-            _add_new_groups(ledger, sample)
+            _add_new_groups(ledger, survey_failures(read, now, LIVE_LIMITS).report)
     return False
 
 
@@ -172,7 +174,12 @@ def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
     """Survey the whole backlog, store the result, and set the time of the next survey."""
     started = time.monotonic()
     try:
-        parts = _encode(survey_failures(read, as_of, WORKER_LIMITS))
+        counts, summaries = count_backlog(read, as_of, WORKER_LIMITS)
+        if counts is None:
+            parts = _encode(survey_failures(read, as_of, WORKER_LIMITS))
+        else:
+            parts = _encode(assess_counts(read, as_of, WORKER_LIMITS, counts))
+        summaries |= read(lambda tx: summarize_old_groups(tx, as_of))
     except _Stopped:
         release_turn(ledger, _COUNT_JOB)
         raise
@@ -182,6 +189,7 @@ def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
     def store(tx: Tx, now: int) -> None:
         expires_at = now + rest_us + duration_us + _GRACE_US
         tx.many(sql("failure_snapshot_write"), [(part, as_of, expires_at, body) for part, body in parts.items()])
+        write_summaries(tx, as_of, summaries)
         tx.run(sql("failure_snapshot_postpone"), (_COUNT_JOB, now + rest_us - _LONGEST_RUN_US))
 
     ledger.transact_sync(store, "maintenance")

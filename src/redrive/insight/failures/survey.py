@@ -109,12 +109,14 @@ class FailureSurvey(NamedTuple):
     """Number of handlers, tenants and destinations that ``dead_letters`` omits."""
 
 
-def is_small_backlog(tx: Tx, now: int, limits: ScanLimits) -> bool:
-    """Return whether a survey is certain to stay within ``limits``, without reading any delivery's attempts."""
-    if len(stuck_tenants.find_suspects(tx, now, None, limits.suspects + 1)) > limits.suspects:
+def fits_limits(read: Reader, now: int, limits: ScanLimits) -> bool:
+    """Return whether a survey within ``limits`` is complete. Attempts are read only if the groups must be counted."""
+    if len(read(lambda tx: stuck_tenants.find_suspects(tx, now, None, limits.suspects + 1))) > limits.suspects:
         return False
-    seqs, complete = failures.find_backlog(tx, now, None, limits.failed, limits.scanned)
-    return complete and len(seqs) <= limits.groups
+    seqs, complete = read(lambda tx: failures.find_backlog(tx, now, None, limits.failed, limits.scanned))
+    if not complete:
+        return False
+    return len(seqs) <= limits.groups or len(build_groups(count_in_batches(read, now, seqs))) <= limits.groups
 
 
 def survey_failures(
@@ -129,10 +131,28 @@ def survey_failures(
     ``visible`` keeps the seqs that the caller may see. If it is given, stuck tenants are not reported.
     """
     seqs, complete = read(lambda tx: failures.find_backlog(tx, now, tenant, limits.failed, limits.scanned))
-    counts: list[FailureCount] = []
-    for batch in _batches(seqs, _DELIVERY_BATCH):
-        visible_seqs = batch if visible is None else read(partial(lambda tx, part: visible(tx, part), part=batch))
-        counts += read(partial(failures.count_failures, now=now, seqs=visible_seqs))
+    if visible is not None:
+        seqs = read(lambda tx: [seq for batch in _batches(seqs, _DELIVERY_BATCH) for seq in visible(tx, batch)])
+    counts = count_in_batches(read, now, seqs)
+    return assess_counts(read, now, limits, counts, tenant, complete=complete, with_stuck=visible is None)
+
+
+def count_in_batches(read: Reader, now: int, seqs: Sequence[int]) -> list[FailureCount]:
+    batches = _batches(seqs, _DELIVERY_BATCH)
+    return [count for batch in batches for count in read(partial(failures.count_failures, now=now, seqs=batch))]
+
+
+def assess_counts(
+    read: Reader,
+    now: int,
+    limits: ScanLimits,
+    counts: Sequence[FailureCount],
+    tenant: str | None = None,
+    *,
+    complete: bool = True,
+    with_stuck: bool = True,
+) -> FailureSurvey:
+    """Group the counts of a backlog, and find each group's state."""
     is_truncated = not complete
     groups = sorted(
         build_groups(counts), key=lambda group: (group.key.kind is FailureKind.DESTINATION, -group.own.failed)
@@ -140,7 +160,7 @@ def survey_failures(
     _add_evidence(read, groups[: limits.groups], tenant)
     assign_states(groups, now)
     _dismiss_customers_choices(read, now, groups, tenant)
-    suspects = [] if visible else read(lambda tx: stuck_tenants.find_suspects(tx, now, tenant, limits.suspects + 1))
+    suspects = read(lambda tx: stuck_tenants.find_suspects(tx, now, tenant, limits.suspects + 1)) if with_stuck else []
     stuck: list[StuckTenant] = []
     for suspect_batch in _batches(suspects[: limits.suspects], _GROUP_BATCH):
         stuck += read(partial(stuck_tenants.confirm_stuck, now=now, suspects=suspect_batch))

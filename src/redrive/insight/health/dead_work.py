@@ -6,23 +6,21 @@ import shlex
 import sys
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Final, NamedTuple
+from typing import Final
 
-from redrive.domain.delivery import ReasonCode
 from redrive.domain.failure_cause import FailureCause
-from redrive.domain.handlers import ALERT, WEBHOOK
-from redrive.domain.identity import to_text
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import RecoveryOption
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup, at_any_line
 from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseScope, sole_tenant
+from redrive.insight.health.dead_groups import DeadGroup, read_all_groups, read_groups
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
-from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
@@ -33,36 +31,10 @@ _MAX_LISTED: Final = 3
 """Number of failures in a report for people, in which more would displace the other blockers."""
 
 
-class DeadGroup(NamedTuple):
-    """The unacknowledged dead letters of one cause or, if its handler is empty, of all customers' endpoints."""
-
-    cause: FailureCause
-    location: str | None
-    """The location of the newest dead letter, with its line."""
-    size: int
-    since_at: int
-    destination_name: str | None
-    owner: str | None
-    newest_id: bytes
-    failed_at: int
-    """The earliest time of failure, which for an imported message is before ``since_at``."""
-    tenant: str | None
-    """The tenant, if there is only one."""
-    newest_seq: int
-
-    def merge(self, older: DeadGroup) -> DeadGroup:
-        """Add the dead letters that have the same cause at another line."""
-        return self._replace(
-            size=self.size + older.size,
-            since_at=min(self.since_at, older.since_at),
-            failed_at=min(self.failed_at, older.failed_at),
-            tenant=self.tenant if self.tenant == older.tenant else None,
-        )
-
-
 def add_dead_letters(
     blockers: BlockerList,
     tx: Tx,
+    now: int,
     tenant: str | None,
     failures: Sequence[FailureGroup],
     marks: Sequence[ExpectedCause],
@@ -94,7 +66,7 @@ def add_dead_letters(
         return surging
     everything = CauseScope("all") if tenant is None else CauseScope("tenant", tenant, tenant)
     cap = sys.maxsize if is_exhaustive else MAX_READ
-    groups = _read_groups(tx, tenant, cap, merge_endpoints=True)
+    groups = read_all_groups(tx, now) if is_exhaustive and tenant is None else read_groups(tx, tenant, cap)
     grouped, remaining = sum(group.size for group in groups), total.count
     is_capped = grouped == cap
     has_acknowledged = not is_capped and (total.more or total.count > grouped)
@@ -111,7 +83,7 @@ def add_dead_letters(
         describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, options)
         detail = str(group.cause.filters)
         cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=detail)
-        blockers.add(cause, count, to_text("dlv", bytes(group.newest_id)), tenants)
+        blockers.add(cause, count, group.newest_id, tenants)
         remaining -= group.size
     if remaining > 0:
         count = Count(remaining, total.more)
@@ -123,7 +95,7 @@ def add_dead_letters(
 
 def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup]) -> set[str]:
     """Return the IDs of the failures that have any of the newest unacknowledged dead letters."""
-    groups = _read_groups(tx, tenant, _MAX_MATCHED, merge_endpoints=False)
+    groups = read_groups(tx, tenant, _MAX_MATCHED, merge_endpoints=False)
     causes = [(group.cause.filters, group.tenant) for group in groups]
     return {
         failure.id
@@ -132,15 +104,6 @@ def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGr
             failure.filters.items() <= {**cause, "tenant": owner or failure.tenant}.items() for cause, owner in causes
         )
     }
-
-
-def _read_groups(tx: Tx, tenant: str | None, cap: int, *, merge_endpoints: bool) -> list[DeadGroup]:
-    params = (tenant, ReasonCode.CUSTOMER.value, cap, ALERT, int(merge_endpoints))
-    groups: dict[FailureCause, DeadGroup] = {}
-    for row in tx.rows(sql("letters_unacknowledged"), params):
-        group = DeadGroup(FailureCause.of(*row[:7]), *row[6:])
-        groups[group.cause] = groups[group.cause].merge(group) if group.cause in groups else group
-    return list(groups.values())
 
 
 def _describe_group(

@@ -214,7 +214,9 @@ class _Survey:
             marks = [replace(mark, surging_since_at=None) for mark in marks]
         expected = _find_expected(groups, marks)
         if self._within == _EVERYTHING:
-            handlers = add_dead_letters(self.blockers, self._tx, self._tenant, groups, marks, is_exhaustive=for_alerts)
+            handlers = add_dead_letters(
+                self.blockers, self._tx, self._now, self._tenant, groups, marks, is_exhaustive=for_alerts
+            )
             dying = set() if for_alerts else handlers  # an alert reports dead work only as dead letters
             groups = [group for group in groups if group.waiting or (dying and group.handler in (None, *dying))]
             needs_waiting = WEBHOOK not in dying

@@ -8,10 +8,10 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
   AND state || '' = 'open' AND coalesce(acknowledged_at, 0) = 0
 
 -- name: letters_unacknowledged
--- The newest ones that are not expected, by cause and line, for dead_work.DeadGroup. All customers' endpoints form one
+-- The newest ones that are not expected, by cause and line, for dead_groups.DeadGroup. All customers' endpoints form one
 -- group, without a handler.
 -- $1 tenant, or null for all $2 the reason that an endpoint records when its customer disables it $3 cap $4 ignored handler
--- $5 1, or 0 to group each endpoint's dead letters by failure too
+-- $5 1, or 0 to group each endpoint's dead letters by failure too $6 $7 the period of death, which applies only without a tenant
 WITH letters AS MATERIALIZED (
   SELECT dead_letter, seq, handler, destination, category, died_at, CASE WHEN cause = 'imported' THEN scope END AS task,
          tenant, coalesce(CASE WHEN cause = 'imported' THEN last_at END, died_at) AS failed_at,
@@ -19,7 +19,7 @@ WITH letters AS MATERIALIZED (
            AND destination IN (SELECT destination_id FROM {schema}.managed_endpoint) AS is_endpoint
   FROM (
     SELECT * FROM (SELECT * FROM {schema}.dead_letter l WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
-                     AND {matching_mark} IS NULL
+                     AND died_at >= $6::bigint AND died_at < $7::bigint AND {matching_mark} IS NULL
                    ORDER BY died_at DESC LIMIT $3::bigint) AS of_all
     UNION ALL
     SELECT * FROM (SELECT * FROM {schema}.dead_letter l WHERE state = 'open' AND acknowledged_at + 0 IS NULL AND tenant = $1::text
@@ -40,11 +40,28 @@ WITH letters AS MATERIALIZED (
   FROM letters WHERE is_endpoint GROUP BY is_endpoint
 )
 SELECT g.handler, g.destination, g.task, g.category, g.status, g.error, g.location, g.size, g.since_at, t.name, t.tenant,
+       g.failed_at, g.tenant, (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest), g.newest,
        (SELECT d.delivery_id FROM {schema}.delivery d
-        WHERE d.seq = (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest)),
-       g.failed_at, g.tenant, (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest)
+        WHERE d.seq = (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest))
 FROM grouped g LEFT JOIN {schema}.destination t ON t.destination_id = g.destination
-ORDER BY g.newest DESC
+
+-- name: letters_old (postgres)
+-- Everything that can change letters_unacknowledged before a time: the marks, and the dead letters, negated at endpoints.
+-- $1 time $2 the reason that an endpoint records when its customer disables it
+SELECT (SELECT string_agg(mark, ',' ORDER BY mark) FROM {schema}.expected_cause),
+       encode(sha256(string_agg(int8send(number), ''::bytea)), 'hex')
+FROM (
+  SELECT CASE WHEN destination IN (SELECT destination_id FROM {schema}.managed_endpoint) THEN -dead_letter ELSE dead_letter END AS number
+  FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NULL AND died_at < $1::bigint
+    AND destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND {destination_code} = $2::text)
+  ORDER BY died_at
+) AS letters
+
+-- name: letters_old (sqlite)
+SELECT (SELECT group_concat(mark) FROM expected_cause),
+       group_concat(CASE WHEN destination IN (SELECT destination_id FROM managed_endpoint) THEN -dead_letter ELSE dead_letter END)
+FROM dead_letter INDEXED BY dead_letter_unacknowledged WHERE state = 'open' AND acknowledged_at IS NULL AND died_at < ?1
+  AND destination NOT IN (SELECT destination_id FROM destination WHERE enabled = 0 AND {destination_code} = ?2)
 
 -- name: alert_dead_outcomes
 -- The outcomes of a period's dead letters, whether each is an example, and the arguments of FailureCause.of.

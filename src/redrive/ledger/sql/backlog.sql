@@ -212,7 +212,8 @@ SELECT count(*), min(died_at), count(nullif(acknowledged_at, 0)) FROM (
     WHERE state = 'open' AND acknowledged_at IS NOT NULL AND mark IS NULL AND $1::text IS NULL
     UNION ALL
     SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter l
-    WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL AND {matching_mark} IS NULL
+    WHERE state = 'open' AND acknowledged_at IS NULL AND $1::text IS NULL
+      AND CASE WHEN handler IN (SELECT handler FROM {schema}.expected_cause) THEN {matching_mark} END IS NULL
     UNION ALL
     SELECT destination, died_at, acknowledged_at FROM {schema}.dead_letter l
     WHERE state = 'open' AND tenant = $1::text AND CASE WHEN acknowledged_at IS NULL THEN {matching_mark} ELSE mark END IS NULL

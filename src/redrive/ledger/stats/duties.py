@@ -19,6 +19,8 @@ from redrive.ledger.stats import replays
 from redrive.ledger.tables import destinations, schedules, tenant_schedules
 from redrive.ledger.tx import Tx
 
+ALERT_SURVEY: Final = "alert survey"
+"""The turn of the worker that surveys the ledger for alerts."""
 ALERT_REVIEW: Final = "alert review"
 """The ``maintenance`` row whose time is when an alert may next open, resolve or be sent again."""
 _ALERT_REVIEW_EXPIRY_US: Final = 600_000_000
