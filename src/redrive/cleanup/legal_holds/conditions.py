@@ -380,9 +380,9 @@ class Conditions:
         """
         if periods is None or periods.keep is None:
             return default
-        tenants = self._graph.table(periods.table).alias()
+        tenants, own_cutoff = self._tenant_cutoffs(periods, periods.keep)
         name, period = tenants.c[periods.column], tenants.c[periods.keep]
-        cutoff = sa.case((period.is_(None), default), else_=period_cutoff(period, periods.unit, AS_OF, periods.forever))
+        cutoff = sa.case((period.is_(None), default), else_=own_cutoff)
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
         matches = (columns_equal(name, tenant), normalized_id_sql(name) == normalized_id_sql(tenant))
@@ -391,6 +391,11 @@ class Conditions:
             default,
             type_=sa.BigInteger(),
         )
+
+    def _tenant_cutoffs(self, periods: Tenants, column: str) -> tuple[FromClause, ColumnElement[int]]:
+        """Return the table of tenants, and the cutoff for the period in its ``column``."""
+        tenants = self._graph.table(periods.table).alias()
+        return tenants, period_cutoff(tenants.c[column], periods.unit, AS_OF, periods.forever)
 
 
 def _bigint(number: int) -> ColumnElement[int]:

@@ -20,7 +20,7 @@ from redrive.cleanup.database.columns import correlated_expression
 from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds.conditions import AS_OF, Conditions
-from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.policy import RetentionPolicy, Tenants
 from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.selection.rows import Asked, Rows
 from redrive.cleanup.selection.tenant_counts import count_each
@@ -43,6 +43,15 @@ class _LastingConditions(Conditions):
         has_period = self.cutoff(policy.periods, self.tenant_of(row, tenant), _bigint(1)) > 0
         has_time = is_at_or_after(self._graph.age(policy, table, row), policy.unit, EARLIEST)
         return and_(has_period, has_time, self._graph.is_older(policy, table, row, AS_OF + _bigint(_NEVER_US)))
+
+    def _tenant_cutoffs(self, periods: Tenants, column: str) -> tuple[FromClause, ColumnElement[int]]:
+        """On SQLite, define the cutoff in a CTE. Inside these conditions, it can exceed the parser's nesting limit."""
+        tenants, cutoff = super()._tenant_cutoffs(periods, column)
+        if self._graph.is_postgres:
+            return tenants, cutoff
+        query = sa.select(tenants.c[periods.column], tenants.c[column], cutoff.label("redrive_cutoff"))
+        cutoffs = query.cte().prefix_with("NOT MATERIALIZED")
+        return cutoffs, cutoffs.c.redrive_cutoff
 
     def _survival_tests(self, reference: Reference, referrer: FromClause) -> Iterator[Test]:
         for release in () if reference.is_hold else self._graph.releases.get(reference.link.table, ()):
