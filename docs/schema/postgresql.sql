@@ -811,6 +811,16 @@ CREATE TRIGGER identity_no_truncate BEFORE TRUNCATE ON identity
 CREATE TRIGGER identity_no_update BEFORE UPDATE ON identity
   FOR EACH ROW WHEN (NOT (old.purged_at IS NULL AND new.purged_at IS NOT NULL AND new.seq = old.seq AND new.delivery_id = old.delivery_id AND new.payload_hash = old.payload_hash AND new.first_seen = old.first_seen) OR current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) EXECUTE FUNCTION refuse('identity is insert-only');
 
+CREATE TABLE job_checkpoint (
+  seq bigint NOT NULL,
+  fence bigint NOT NULL,
+  value text NOT NULL,
+  CONSTRAINT job_checkpoint_pkey PRIMARY KEY (seq)
+);
+
+CREATE TRIGGER ledger_feature_checkpoints AFTER INSERT ON job_checkpoint
+  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('checkpoints', '0.10.0.dev1', 'cannot start using checkpoints while workers older than 0.10.0.dev1 are running', '120000000');
+
 CREATE TABLE job_occurrence (
   schedule text NOT NULL,
   due_at bigint NOT NULL,

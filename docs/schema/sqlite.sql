@@ -832,6 +832,20 @@ WHEN NOT EXISTS (SELECT 1 FROM purging)
   OR NEW.delivery_id <> OLD.delivery_id OR NEW.payload_hash <> OLD.payload_hash OR NEW.first_seen <> OLD.first_seen
 BEGIN SELECT RAISE(ABORT, 'redrive: identity is insert-only'); END;
 
+CREATE TABLE job_checkpoint (
+  seq   INTEGER NOT NULL PRIMARY KEY,
+  fence INTEGER NOT NULL,  -- of the attempt that saved it
+  value TEXT    NOT NULL   -- JSON
+) STRICT;
+
+CREATE TRIGGER ledger_feature_checkpoints AFTER INSERT ON job_checkpoint
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'checkpoints')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('checkpoints', 0, '0.10.0.dev1', 10000001);
+SELECT RAISE(ABORT, 'cannot start using checkpoints while workers older than 0.10.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 10000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+
 CREATE TABLE job_occurrence (
   schedule   TEXT    NOT NULL,
   due_at     INTEGER NOT NULL,       -- the nominal instant

@@ -284,7 +284,6 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
         ("lease", "soon", "not a duration"),
         ("lease", "-1s", "must not be negative"),
         ("lease", "nan", "not a duration"),
-        ("drain", "2h", "0 s to 1 h"),
         ("processes", "0", "1 to 256"),
         ("processes", "1000", "1 to 256"),
         ("max_payload", "0", "1 byte to 256 MiB"),

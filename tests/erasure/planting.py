@@ -46,6 +46,7 @@ def register_handlers(saas):
     def job(context, payload):
         if "progress" in payload:
             context.progress(1, 2, payload["progress"])
+            context.checkpoint(payload["checkpoint"])
         if "error" in payload:
             raise ValueError(payload["error"])
         if "permanent" in payload:
@@ -113,7 +114,10 @@ class Planter:
         with contextlib.suppress(Conflict):
             self.enqueue({"other": text("conflicting_payload", is_stored=False)}, key=key, destination=self.service)
         self.enqueue({"no_op": text("no_op")})
-        self.retrying = self.enqueue({"error": text("error"), "progress": text("progress")}, policy=Policy(base="1h"))
+        self.retrying = self.enqueue(
+            {"error": text("error"), "progress": text("progress"), "checkpoint": text("checkpoint")},
+            policy=Policy(base="1h"),
+        )
         self.dead = [self.enqueue({"permanent": text(f"failure_{name}")}) for name in "abcde"]
         sequence, pending_key = text("sequence"), text("pending_key")
         for name in ("head", "tail"):

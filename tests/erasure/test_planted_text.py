@@ -13,6 +13,7 @@ pytestmark = pytest.mark.promise("tenant-erasure-leaves-no-text")
 COPIES = {
     "result": "job_result.value",
     "progress": "job_progress.message",
+    "checkpoint": "job_checkpoint.value",
     "error": "attempt.message",
     "response": "attempt.excerpt",
     "running_schedule": "tenant_occurrence.schedule",

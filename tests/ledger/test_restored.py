@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
@@ -171,7 +172,10 @@ def test_attempt_started_before_a_database_restore_ignores_cancellation_of_a_job
 
 @pytest.mark.promise("unknown-lease")
 def test_job_in_a_subprocess_detects_that_a_database_restore_erased_its_lease(reissued: Reissued) -> None:
-    guards = [_ChildLeaseGuard(reissued.app, lease) for lease in (reissued.stale[0], reissued.running)]
+    guards = [
+        _ChildLeaseGuard(reissued.app, lease, None, threading.Event())
+        for lease in (reissued.stale[0], reissued.running)
+    ]
     for guard in guards:
         guard.start()
     assert [guard.holds() for guard in guards] == [False, True]

@@ -99,6 +99,23 @@ def recorded(app: Redrive) -> set[str]:
 
 
 @pytest.mark.slow
+def test_first_checkpoint_is_refused_beside_a_worker_that_would_ignore_it(app: Redrive) -> None:
+    @app.handler("export", max_attempts=1)
+    def export(ctx, payload):
+        with pytest.raises(Conflict):
+            ctx.checkpoint(1)
+        app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
+        ctx.checkpoint(1)
+        steps.append(1)
+
+    steps = []
+    register(app, "0.9.0")
+    app.enqueue("export", key=1)
+    asyncio.run(app.work(burst=True))
+    assert (steps, recorded(app)) == ([1], {"checkpoints"})
+
+
+@pytest.mark.slow
 def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redrive) -> None:
     register(app, "0.4.0")
     register(app, "0.3.0", seen_ago_s=600)

@@ -84,17 +84,19 @@ def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(
     @app.handler("job", store_result=True)
     async def job(ctx: Context, index: int) -> object:
         ctx.progress(1)
+        await ctx.checkpoint_async(1)
         return values[index]
 
     app.handler("plain")(lambda ctx, payload: "discarded")
     ids = [*(enqueue(app, index) for index in range(len(values))), enqueue(app, handler="plain")]
     app.run(burst=True)
     assert [app.results.wait(delivery_id, 0) for delivery_id in ids] == [*values, None]
-    counts = "SELECT (SELECT count(*) FROM @job_result), (SELECT count(*) FROM @job_progress)"
-    assert scenario.desk.ask(counts) == [(6, 7)]
+    counts = "SELECT (SELECT count(*) FROM @job_result), "
+    counts += "(SELECT count(*) FROM @job_progress), count(*) FROM @job_checkpoint"
+    assert scenario.desk.ask(counts) == [(6, 7, 7)]
     scenario.desk.pass_time(72 * HOUR)
     purge(app.ledger, RetentionRules.parse({"delivered": "1d"}))
-    assert scenario.desk.ask(counts) == [(0, 0)]
+    assert scenario.desk.ask(counts) == [(0, 0, 0)]
     with pytest.raises(NotFound):
         app.results.wait(ids[0])
 

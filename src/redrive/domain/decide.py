@@ -96,6 +96,7 @@ def decide(
       fault with the flag ``TOLD_TO_WAIT`` never counts.
     - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
     - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
+    - A stop at a new checkpoint is a snooze without a wait.
     - A failure with the flag ``FINAL`` is treated as the last attempt.
     - A pending cancellation overrides every outcome except success.
     """
@@ -192,7 +193,7 @@ def _decide_counted_attempt(
         )
     delay_us = policy.delay(delivery.attempt, jitter_sample, outcome.retry_after_us)
     if flags._value_ & _SNOOZED:
-        delay_us = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
+        delay_us = 0 if outcome.category is Category.SHUTDOWN else max(outcome.retry_after_us or 0, MIN_DEFERRAL)
     return Decision(
         Disposition.WAITING,
         EntryKind.ATTEMPT,

@@ -185,7 +185,7 @@ class Flag(enum.IntFlag):
     TOLD_TO_WAIT = 64
     """The attempt was throttled or paused. It does not count, and the next attempt reuses its number."""
     SNOOZED = 128
-    """The handler signalled ``Snooze``. Always combined with ``TOLD_TO_WAIT``."""
+    """The handler signalled ``Snooze``, or stopped at a new checkpoint. Always combined with ``TOLD_TO_WAIT``."""
     FINAL = 256
     """The handler does not retry failures, so this one forfeits the remaining attempts."""
 
@@ -242,6 +242,8 @@ WORKER_LOST = Outcome(OutcomeKind.UNKNOWN, Category.WORKER_LOST)
 DRAIN_EXCEEDED = Outcome(OutcomeKind.UNKNOWN, Category.SHUTDOWN)
 """Recorded by the reaper for an attempt that was still running when its worker shut down gracefully."""
 INTERRUPTED = Outcome(OutcomeKind.INTERRUPTED, Category.SHUTDOWN)
+SUSPENDED = Outcome(OutcomeKind.RETRYABLE, Category.SHUTDOWN, retry_after_us=0, flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED)
+"""A job has stopped at a new checkpoint, and another worker can continue it at once."""
 CONFIRMED = Outcome(OutcomeKind.DELIVERED, Category.CONFIRMED, flags=Flag.CONFIRMED)
 """A confirm function found that an earlier attempt took effect."""
 CONFIRM_FAILED = Outcome(OutcomeKind.RETRYABLE, Category.CONFIRM_FAILED)

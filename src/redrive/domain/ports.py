@@ -65,6 +65,11 @@ class LeaseGuard(Protocol):
         """The name of the worker that holds the lease, if known."""
         return None
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the worker is shutting down."""
+        return False
+
     def start(self) -> None:
         """Mark the start of execution. From this point the attempt counts against the retry budget.
 

@@ -187,8 +187,11 @@ def _last_attempt_text(details: ExplanationInput) -> str:
     if last_attempt is None:
         return ""
     if last_attempt.category == Category.SHUTDOWN:
+        if "snoozed" in last_attempt.flags:
+            return f"{request_count(details.view)}, the last stopped at a checkpoint when its worker shut down"
         cause = describe_failure(last_attempt.category)
-        return f"{request_count(details.view)}, the last {cause}, because it outlasted the drain time (--drain)"
+        reason = last_attempt.message or "it outlasted the drain time (--drain)"
+        return f"{request_count(details.view)}, the last {cause}, because {reason}"
     source = f"from {details.target} {_format_time(last_attempt.ended_at, details.now)}"
     if is_wrong_success(last_attempt.category, last_attempt.status):
         source += f", which {describe_failure(last_attempt.category, last_attempt.status, details.view.handler)}"

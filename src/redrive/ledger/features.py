@@ -136,6 +136,7 @@ FEATURES: Final = (
     REPORTED_OUTCOMES,
     TENANT_CEILINGS,
     ARCHIVES_WITHOUT_TENANT,
+    Feature("checkpoints", "0.10.0.dev1", "checkpoints", True, "job_checkpoint"),
 )  # fmt: skip
 
 

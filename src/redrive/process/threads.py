@@ -9,7 +9,7 @@ import os
 import queue
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any, ClassVar, NamedTuple, ParamSpec, TypeVar
@@ -181,6 +181,16 @@ class DaemonExecutor(ThreadPoolExecutor):
                 self._limit += 1
                 # The new thread is idle unless a call is already queued for it.
                 self._idle_count += self._queue.empty()
+
+    @contextlib.contextmanager
+    def _listed_call(self, job: Any) -> Iterator[None]:
+        """Make :func:`job_calls` list a thread outside the pool during the block."""
+        handle = ThreadHandle()
+        _job_calls[handle] = self, Future(), job
+        try:
+            yield
+        finally:
+            _job_calls.pop(handle, None)
 
     def _run_thread(self) -> None:
         handle = ThreadHandle() if self.runs_application_code else None

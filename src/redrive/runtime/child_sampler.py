@@ -1,16 +1,19 @@
-"""Samples of an ``isolate=True`` job's stack, which its process sends to the worker on request."""
+"""A worker's requests to the process of a running ``isolate=True`` job: for a sample of its stack, or to stop."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import socket
+import threading
 from collections.abc import Callable
+from typing import Final
 
 from redrive.domain.delivery import LeaseKey
 from redrive.worker.live_stack import StackSample
 
 Sampler = Callable[[], StackSample]
+_STOPPING: Final = b"!"
 
 
 class ChildSampler:
@@ -34,12 +37,21 @@ class ChildSampler:
         sampled_key, fields = json.loads(lines[-1])
         return StackSample._make(fields) if tuple(sampled_key) == key else None
 
+    def announce_stop(self) -> None:
+        """Tell the child that its worker is shutting down."""
+        with contextlib.suppress(OSError):
+            self._socket.send(_STOPPING)
 
-def serve_samples(sock: socket.socket, running: dict[LeaseKey, Sampler]) -> None:
+
+def serve_samples(
+    sock: socket.socket, running: dict[LeaseKey, Sampler], stopping: threading.Event | None = None
+) -> None:
     """In a thread of the child, respond to each request with a sample of the ``running`` attempt."""
     with sock, contextlib.suppress(OSError):
         sock.set_inheritable(False)
         sock.setblocking(True)
-        while sock.recv(4096):
+        while requests := sock.recv(4096):
+            if stopping is not None and _STOPPING in requests:
+                stopping.set()
             for key, sample in running.copy().items():
                 sock.sendall(json.dumps([key, sample()]).encode() + b"\n")

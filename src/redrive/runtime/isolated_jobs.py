@@ -199,6 +199,9 @@ class _IsolatedHandler:
             release_if_unused.pop_all()
         if isinstance(guard, RunningAttempt):
             guard.sample_child = partial(process.sampler.sample, guard.key)
+            guard.stop_child = process.sampler.announce_stop
+            if guard.is_stopping:  # since the confirm function started
+                guard.announce_stop()
         return await self._run(process, context)
 
     async def _run(self, process: JobProcess, context: Context) -> Outcome:

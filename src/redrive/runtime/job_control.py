@@ -1,4 +1,4 @@
-"""The services behind a running job's result, progress and cancellation check."""
+"""The services behind a running job's result, progress, checkpoints and cancellation check."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from redrive.domain.results import EncodedResult, JobProgress, encode_result
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
+from redrive.runtime.checkpoint_store import LedgerCheckpoints
 from redrive.worker.jobs import JobHandler
 from redrive.worker.progress import ProgressWriter
 
@@ -25,6 +26,7 @@ class LedgerJobControl:
         self._app = app
         self._handlers = handlers
         self._progress = ProgressWriter(lambda: app.ledger)
+        self.checkpoints = LedgerCheckpoints(app)
 
     def encode_result(self, lease: Lease, value: object) -> EncodedResult | None:
         """Encode a return value, or return None if there is nothing to store."""

@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
@@ -26,12 +27,14 @@ from redrive.errors import LedgerError
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx
 from redrive.process import fork, group_killer
+from redrive.process.greenlets import is_patched
 from redrive.process.memory import resident_bytes
 from redrive.process.thread_handle import ThreadHandle
 from redrive.process.threads import start_thread
 from redrive.runtime.child_sampler import ChildSampler, Sampler, serve_samples
 from redrive.runtime.isolation import ChildLaunch
 from redrive.runtime.job_channel import JobChannel
+from redrive.runtime.main_thread import MAIN_THREAD, MainThread
 from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
@@ -147,7 +150,7 @@ class _ForkedProcess:
         def main() -> None:
             os.setpgid(0, group)
             decimal.setcontext(decimal_context)
-            asyncio.run(run())
+            MainThread().run(run(), None)
             children.exit_child()
 
         self._process = multiprocessing.get_context("fork").Process(target=main)
@@ -167,6 +170,11 @@ class _ForkedProcess:
         self._process.kill()
 
 
+def is_job_process() -> bool:
+    """Return whether this process was started to run isolated jobs, and has not taken its channel yet."""
+    return _CHANNEL_FD in os.environ
+
+
 def inherited_channel() -> socket.socket | None:
     """Return the socket to the worker, if this process was started to run its isolated jobs."""
     fd = os.environ.pop(_CHANNEL_FD, None)
@@ -177,16 +185,19 @@ async def serve(
     app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket, samples: socket.socket | None = None
 ) -> None:
     """In the child, run the attempts that the worker sends until it closes the socket."""
-    channel, loop_thread = JobChannel(sock), ThreadHandle()
+    channel, loop_thread, stopping = JobChannel(sock), ThreadHandle(), threading.Event()
     running: dict[LeaseKey, Sampler] = {}
     worker_name = os.environ.pop(_WORKER_NAME, None) or None
     worker_has_text_log = bool(os.environ.pop(_HAS_TEXT_LOG, None))
+    main_thread = None if is_patched() else MAIN_THREAD.get()  # gevent's threads already share the main one
     for job in jobs.values():
         job.has_text_log = lambda: worker_has_text_log
+        if main_thread is not None:
+            job._threads = lambda: main_thread
     if samples is None and (fd := os.environ.pop(_SAMPLES_FD, None)):  # an older worker passes none
         samples = socket.socket(fileno=int(fd))
     if samples is not None:
-        start_thread(partial(serve_samples, samples, running), "redrive-samples")
+        start_thread(partial(serve_samples, samples, running, stopping), "redrive-samples")
 
     def sample(task: asyncio.Task[None], job: JobHandler, guard: _ChildLeaseGuard) -> StackSample:
         return sample_attempt(task, calls_by_guard().get(guard, ()), loop_thread, job.package, guard.progress_reports)
@@ -196,7 +207,7 @@ async def serve(
         await channel.send("ready")
         while True:
             lease = await channel.receive_lease()
-            job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease, worker_name)
+            job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease, worker_name, stopping)
             # A task per attempt keeps one job's context variables from the next.
             task = asyncio.create_task(_run_attempt(app, job, lease, guard, channel))
             running[lease_key(lease)] = partial(sample, task, job, guard)
@@ -219,13 +230,19 @@ class _ChildLeaseGuard(LeaseGuard):
 
     worker_name: str | None = None
 
-    def __init__(self, app: Application, lease: Lease, worker_name: str | None = None) -> None:
+    def __init__(self, app: Application, lease: Lease, worker_name: str | None, stopping: threading.Event) -> None:
+        self._stopping = stopping
         self.worker_name = worker_name
         self._app = app
         self._lease = lease
         self.progress_reports = 0
         self._started = False
         """Whether the handler has started. Until then, lease checks are left to the parent worker."""
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the worker has announced its shutdown."""
+        return self._stopping.is_set()
 
     def start(self) -> None:
         """Mark the handler as started, so that later lease checks query the ledger."""

@@ -38,7 +38,8 @@ from redrive.runtime.database_worker import DatabaseWorker
 from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.handlers import WorkerHandlers, open_handlers, wrap_jobs
 from redrive.runtime.hook_runner import HookRunner
-from redrive.runtime.job_process import inherited_channel, serve
+from redrive.runtime.job_process import inherited_channel, is_job_process, serve
+from redrive.runtime.main_thread import MainThread
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
 from redrive.runtime.periodic import SCHEDULE_INTERVAL_S as SCHEDULE_INTERVAL_S
 from redrive.runtime.periodic import DutyHost, alert_standby, create_duties
@@ -72,6 +73,8 @@ _log = logging.getLogger("redrive.worker")
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a new event loop, using uvloop if available."""
     isolate_event_loops()
+    if is_job_process():
+        return MainThread().run(main, loop_factory())
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main)
 

@@ -262,7 +262,9 @@ class GuaranteeRules:
             max(capped_backoff, policy["floor"]),
         )
         if attempt["flags"] & _SNOOZED:
-            min_delay = max_delay = max(attempt["retry_after"], _DEFERRAL_US)
+            min_delay = max_delay = (
+                0 if attempt["category"] == "shutdown" else max(attempt["retry_after"], _DEFERRAL_US)
+            )
         elif attempt["retry_after"] is not None:
             retry_after = min(attempt["retry_after"], policy["retry_after_cap"])
             spread = 0 if policy["jitter"] == "none" else capped_backoff

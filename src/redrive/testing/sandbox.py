@@ -18,6 +18,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
+from unittest.mock import patch
 
 from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
@@ -204,13 +205,14 @@ class Sandbox(ReportsWrongTypes):
 
     # Running.
 
-    def drain(self, *, may_die: bool = False) -> None:
+    def drain(self, *, may_die: bool = False, interrupt: bool = False) -> None:
         """Run all pending deliveries and replays, advancing the clock to each retry, until none is left.
 
         All sandboxes in a process use one event loop, so a module-level async connection pool keeps working.
 
         Args:
             may_die: Allow deliveries to be dead-lettered. Defaults to False.
+            interrupt: Stop each job at every checkpoint, as a deploy would, and then continue it. Defaults to False.
 
         Raises:
             UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
@@ -218,11 +220,14 @@ class Sandbox(ReportsWrongTypes):
             ConfigError: A SQLAlchemy session has enqueued jobs, and has neither committed nor rolled back.
         """
         _refuse_in_event_loop("drain")
-        self._block_on(self.drain_async(may_die=may_die))
+        self._block_on(self.drain_async(may_die=may_die, interrupt=interrupt))
 
-    async def drain_async(self, *, may_die: bool = False) -> None:
+    async def drain_async(self, *, may_die: bool = False, interrupt: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
-        await self._run(None, may_die)
+        with contextlib.ExitStack() as stack:
+            if interrupt and self.app._control is not None:
+                stack.enter_context(patch.object(self.app._control.checkpoints, "interrupts", True))
+            await self._run(None, may_die)
 
     def run_for(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
         """Advance the clock by ``duration``, running schedules, replays and deliveries at each time that one is due.

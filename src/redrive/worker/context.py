@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
@@ -18,6 +19,13 @@ from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Conflict, LedgerError
 from redrive.process.running_job import running_job
+from redrive.worker.checkpoints import (
+    NO_CHECKPOINT,
+    CheckpointStore,
+    CheckpointWrite,
+    StoppedAtCheckpoint,
+    encode_checkpoint,
+)
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -32,8 +40,10 @@ CANCEL_CHECK_S: Final = 0.5
 
 
 class JobControl(Protocol):
-    """The services behind a job's result, progress and cancellation check."""
+    """The services behind a job's result, progress, checkpoints and cancellation check."""
 
+    @property
+    def checkpoints(self) -> CheckpointStore: ...
     def encode_result(self, lease: Lease, value: object) -> EncodedResult | None: ...
     def report_progress(self, lease: Lease, progress: JobProgress) -> None: ...
     async def flush_progress(self, lease: Lease) -> None: ...
@@ -65,6 +75,8 @@ class Context:
         "_has_progress",
         "_lease",
         "_outcome",
+        "_saved",
+        "_stops_next",
     )
 
     def __init__(
@@ -88,6 +100,9 @@ class Context:
         self._has_progress = self._cancelled = False
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
+        self._saved = NO_CHECKPOINT
+        self._stops_next = False
+        """Whether the next checkpoint ends the attempt even inside a transaction."""
 
     @property
     def delivery_id(self) -> str:
@@ -158,6 +173,62 @@ class Context:
     def ambiguous(self) -> bool:
         """Whether an earlier attempt may have taken effect."""
         return bool(self._lease.ambiguous)
+
+    @property
+    def stopping(self) -> bool:
+        """Whether the worker is shutting down. The job has until the end of the ``drain`` time to finish."""
+        return self._guard.is_stopping
+
+    @property
+    def saved(self) -> Any:
+        """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
+        return json.loads(self._saved)
+
+    def checkpoint(self, value: object, connection: Any = None) -> None:
+        """Save the job's position after a step, so that a later attempt can continue from :attr:`saved`.
+
+        If the worker is stopping, this also ends the attempt by raising a ``BaseException``. That ending uses no
+        attempt if the value has changed. Inside a transaction, the call returns so that you can commit, and the next
+        checkpoint ends the attempt.
+
+        Args:
+            value: Up to 4 KiB of JSON, such as the last ID that was processed.
+            connection: A connection or session with an open transaction on the ledger's database, so that the value
+                commits with your changes. In Django, the default is the current ``atomic()`` block, if any.
+
+        Raises:
+            LeaseLost: Another attempt has taken over. Let this propagate so that your transaction rolls back.
+            InvalidInput: The value is not JSON or is too large, or the connection is unsuitable.
+        """
+        encoded = encode_checkpoint(value)
+        if self._control is not None:
+            store = self._control.checkpoints
+            self._after_checkpoint(store, store.save(self._lease, encoded, self._saved, connection))
+
+    async def checkpoint_async(self, value: object, connection: Any = None) -> None:
+        """Save the job's position without blocking the event loop. See :meth:`checkpoint`.
+
+        Args:
+            value: Up to 4 KiB of JSON.
+            connection: An async connection or session with an open transaction on the ledger's database.
+        """
+        encoded = encode_checkpoint(value)
+        if self._control is not None:
+            store = self._control.checkpoints
+            self._after_checkpoint(store, await store.save_async(self._lease, encoded, self._saved, connection))
+
+    def _after_checkpoint(self, store: CheckpointStore, write: CheckpointWrite) -> None:
+        if not write.is_accepted:
+            raise LeaseLost(
+                f"cannot save a checkpoint of delivery {self.delivery_id}: "
+                "this attempt's lease has ended, or another attempt has saved one since it started",
+                hint="roll back the transaction",
+            )
+        self._guard.note_progress()
+        if self.stopping or store.interrupts:
+            if write.is_committed or self._stops_next:
+                raise StoppedAtCheckpoint
+            self._stops_next = True
 
     def holds_lease(self) -> bool:
         """Return True if this attempt certainly still holds its lease. Check before an irreversible action."""

@@ -40,6 +40,8 @@ async def drain(
     final_deadline = drain_deadline + FINAL_FLUSH_TIMEOUT_S
     closer.shorten_retries()
     slots.withdraw()
+    for attempt in slots.running.values():
+        attempt.announce_stop()
     if claim is not None:
         await asyncio.wait({claim}, timeout=final_deadline - loop.time())
         if claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases

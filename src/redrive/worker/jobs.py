@@ -44,6 +44,7 @@ from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
+from redrive.worker.checkpoints import is_checkpoint_stop, outcome_of_stop
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.error_details import (
@@ -240,6 +241,8 @@ class JobHandler:
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
         context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
+        if lease.fence > 1 and self._control is not None:
+            context._saved = await self._control.checkpoints.load(lease)
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
@@ -425,6 +428,8 @@ class JobHandler:
         if context._outcome is not None and await self._was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
+        if self._control is not None and is_checkpoint_stop(exc):
+            return await outcome_of_stop(self._control.checkpoints, context._lease, context._saved)
         if timed_out:
             stack = capture(exc, self._package)[1]
             text = text_log.describe_exception(exc) if stack and self.has_text_log() else None

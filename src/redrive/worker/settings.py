@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -33,6 +34,7 @@ SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 WEBHOOK_SLOTS: Final = 2000
 """Default slots for webhooks. A request that is waiting for its response costs only memory and a socket."""
 MAX_DRAIN_S: Final = 3600
+"""The longest drain time that services' timeouts can imply. An explicit one has no limit."""
 MIN_MEMORY_LIMIT: Final = 16 * 1024 * 1024
 """Smallest ``max_memory``. A smaller number was probably meant as kilobytes or megabytes."""
 
@@ -167,8 +169,8 @@ class WorkerSettings:
             raise ConfigError("worker reap interval must be 0.01 s to 10 min", param="reap")
         if not 0.01 <= self.poll_s <= 600:
             raise ConfigError("worker poll interval must be 0.01 s to 10 min", param="poll")
-        if not 0 <= self.drain_s <= MAX_DRAIN_S:
-            raise ConfigError("worker drain time must be 0 s to 1 h", param="drain")
+        if not 0 <= self.drain_s < math.inf:
+            raise ConfigError("worker drain time must be finite and not negative", param="drain")
         if self.threads is not None and not 1 <= self.threads <= 10_000:
             raise ConfigError("worker threads must be 1 to 10000, or unset for one per slot", param="threads")
         if not 0 <= self.retry_share <= 1:

@@ -26,6 +26,7 @@ class RunningAttempt(LeaseGuard):
         "interrupted",
         "is_long",
         "is_stalled",
+        "is_stopping",
         "key",
         "lease",
         "lost",
@@ -35,6 +36,7 @@ class RunningAttempt(LeaseGuard):
         "sample_child",
         "seen_at",
         "started",
+        "stop_child",
         "task",
         "valid_until",
         "worker_name",
@@ -60,11 +62,14 @@ class RunningAttempt(LeaseGuard):
         self.seen_at: float | None = None
         """When a periodic scan first saw the started attempt, in monotonic seconds."""
         self.is_long = self.is_stalled = False
+        self.is_stopping: bool = False
         self.interrupted = False
         """Whether an operator has ended the attempt and recorded its outcome."""
         self.progress_reports = 0
         self.sample_child: Callable[[], StackSample | None] | None = None
         """Samples the stack of an attempt that runs in a child process."""
+        self.stop_child: Callable[[], None] | None = None
+        """Tells that child process that its worker is shutting down."""
         self._thread: ThreadHandle | None = None
         self._cpu_start_s = 0.0
         self._lock = lock or threading.Lock()
@@ -98,6 +103,12 @@ class RunningAttempt(LeaseGuard):
                 return False
             self._withdrawn = True
             return True
+
+    def announce_stop(self) -> None:
+        """Tell the job that its worker is shutting down."""
+        self.is_stopping = True
+        if self.stop_child is not None:
+            self.stop_child()
 
     def occupy(self, until: Awaitable[object]) -> None:
         """Keep the lease until a timed-out thread returns. The thread sees :meth:`holds` turn False."""

@@ -122,7 +122,7 @@ def test_django_tasks_backend_test_suite_passes(project: Project) -> None:
 
 @pytest.mark.promise("django-task-handlers")
 def test_each_django_task_is_a_handler_within_its_queue(project: Project) -> None:
-    project.test("suites.task_handlers")
+    project.test("suites.task_handlers", "suites.checkpoints")
 
 
 @pytest.mark.promise("django-task-handlers")

@@ -40,7 +40,7 @@ from redrive.worker.jobs import Function, JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.outcomes import error_name, invalid_result_error
 
-_GUARD: Final = cast("LeaseGuard", SimpleNamespace(holds=lambda: True))
+_GUARD: Final = cast("LeaseGuard", SimpleNamespace(holds=lambda: True, is_stopping=False))
 _log = logging.getLogger("redrive.django")
 
 

@@ -19,6 +19,7 @@ _DELETE_STATEMENTS: Final = (
     "purge_pending_key",
     "purge_result",
     "purge_progress",
+    "purge_checkpoint",
     "purge_job_options",
     "purge_state",
     "purge_delivery",

@@ -294,6 +294,8 @@ class _Timeline:
             for flag in attempt.flags
             if flag != "told_to_wait" or "snoozed" not in attempt.flags
         ]
+        if attempt.category == Category.SHUTDOWN and "snoozed" in attempt.flags:
+            notes = ["stopped at a checkpoint, does not count as an attempt"]
         notes_text = f" ({', '.join(notes)})" if notes else ""
         detail = result_text(attempt.category, attempt.status, attempt.error, attempt.location)
         self.add(

@@ -12,10 +12,12 @@ RETURNING seq, earlier, first_at
 UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at = $4::bigint WHERE key_id = $1::bytea
 
 -- name: pending_job
--- An unfinished job as merge._PendingJob. Replayed jobs are excluded, because halting a replay withdraws them. $1 seq
+-- An unfinished job as merge._PendingJob. Replayed jobs are excluded, because halting a replay withdraws them.
+-- A job with a checkpoint counts as running (1), because it will not repeat its earlier steps for new work. $1 seq
 SELECT s.seq, d.delivery_id, (SELECT i.payload_hash FROM {schema}.identity i WHERE i.delivery_id = d.delivery_id) AS payload_hash,
        d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
-       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt AS attempts_left, s.available_at AS due_at,
+       coalesce((SELECT 1 FROM {schema}.job_checkpoint c WHERE c.seq = $1::bigint), s.disposition) AS disposition,
+       s.hold, s.fence, s.max_attempts - s.attempt AS attempts_left, s.available_at AS due_at,
        s.deadline_at - CASE WHEN s.blocked_at IS NULL THEN 0 ELSE 30000000000000000 END AS deadline_at,
        s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
                               WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted') AS attempted,

@@ -10,7 +10,8 @@ WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = '{schema}.le
                   'order_member', 'order_queue', 'order_turn', 'order_wakeup', 'tenant_schedule', 'tenant_occurrence',
                   'batch', 'batch_member', 'batch_callback', 'batch_watch',
                   'redrive_item', 'foreign_letter', 'audit', 'worker', 'policy', 'pause', 'gate_event', 'destination',
-                  'tenant_minute', 'work_counter', 'handler_period', 'error_stack', 'job_options', 'foreign_task')
+                  'tenant_minute', 'work_counter', 'handler_period', 'error_stack', 'job_options', 'job_checkpoint',
+                  'foreign_task')
 
 -- name: storage_size (sqlite)
 SELECT page_count * page_size FROM pragma_page_count, pragma_page_size

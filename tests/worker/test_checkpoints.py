@@ -1,0 +1,273 @@
+"""Checkpoints let a job continue after a deploy, and keep its retry budget finite."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from datetime import timedelta
+
+import pytest
+import sqlalchemy as sa
+from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
+from tests.support.waiting import until, until_async
+
+from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings
+from redrive.testing import Sandbox
+from redrive.worker.context import LeaseLost
+
+pytestmark = pytest.mark.promise("checkpoints")
+FREE_STOP, COUNTED_STOP, DELIVERED = ("retryable", "shutdown"), ("unknown", "shutdown"), ("delivered", "ok")
+
+
+def quick(max_attempts):
+    return Policy(max_attempts=max_attempts, base="1ms", cap="1ms", floor="1ms")
+
+
+@pytest.fixture
+def app(url):
+    with Redrive(url, environment="test", worker=WorkerSettings(poll_s=0.02, solo_children=0, drain_s="3h")) as app:
+        app.init()
+        yield app
+        assert_verified(app)
+
+
+@pytest.fixture
+def engine(app):
+    engine = sa.create_engine(app.url.replace("postgresql://", "postgresql+psycopg://"))
+    with engine.begin() as connection:
+        connection.execute(sa.text("CREATE TABLE step (number integer)"))
+    yield engine
+    engine.dispose()
+
+
+def write_step(ctx, connection, number):
+    connection.execute(sa.text("INSERT INTO step VALUES (:number)"), {"number": number})
+    ctx.checkpoint(number + 1, connection)
+
+
+def written_steps(engine):
+    with engine.connect() as connection:
+        return list(connection.scalars(sa.text("SELECT number FROM step ORDER BY 1")))
+
+
+class Deploys:
+    """Stops a real worker each time that a job asks for it."""
+
+    def __init__(self, app):
+        self.app, self.requests = app, []
+
+    def happen(self, ctx):
+        self.requests.append(ctx.fence)
+        until(lambda: ctx.stopping)
+
+    def run(self, count):
+        async def one_worker():
+            async with running_worker(self.app):
+                await until_async(lambda: self.requests and self.requests.pop())
+
+        for _ in range(count):
+            asyncio.run(one_worker())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_transactional", [False, True], ids=["plain", "transactional"])
+def test_job_with_one_attempt_handles_1000_steps_once_across_20_restarts(app, engine, is_transactional):
+    deploys, steps = Deploys(app), []
+
+    @app.task(max_attempts=1)
+    def export(ctx: Context) -> None:
+        for number in range(ctx.saved or 0, 1000):
+            if number % 50 == 0:
+                deploys.happen(ctx)
+            if is_transactional:
+                with engine.begin() as connection:
+                    write_step(ctx, connection, number)
+            else:
+                steps.append(number)
+                with contextlib.suppress(Exception):
+                    ctx.checkpoint(number + 1)
+
+    job = export.enqueue()
+    deadline_at = show_delivery(app, job.delivery_id).deadline_at
+    deploys.run(20)
+    assert show_delivery(app, job.delivery_id).deadline_at == deadline_at
+    drain(app)
+    assert steps + written_steps(engine) == list(range(1000))
+    assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP] * 20 + [DELIVERED]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["unchanged", "changed_back", "rolled_back"])
+def test_job_that_never_advances_uses_up_its_budget(app, engine, how):
+    deploys = Deploys(app)
+
+    @app.task(policy=quick(2))
+    def export(ctx: Context) -> None:
+        if how == "changed_back":
+            ctx.checkpoint("elsewhere")
+        deploys.happen(ctx)
+        if how == "rolled_back" and ctx.saved:
+            with engine.begin() as connection:
+                write_step(ctx, connection, 1)
+                write_step(ctx, connection, 2)
+        ctx.checkpoint({"a": 1, "b": 2} if ctx.saved else {"b": 2, "a": 1})
+
+    job = export.enqueue()
+    deploys.run(3)
+    assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP, COUNTED_STOP, COUNTED_STOP]
+    assert show_delivery(app, job.delivery_id).disposition == "dead"
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+def test_transactional_checkpoints_repeat_no_step_after_kills(url):
+    app, engine = (
+        Redrive(url, environment="test"),
+        sa.create_engine(url.replace("ql://", "ql+psycopg://"), poolclass=sa.NullPool),
+    )
+    with engine.begin() as connection:
+        connection.execute(sa.text("CREATE TABLE step (number integer)"))
+
+    @app.task(max_attempts=5, isolate=True)
+    def export(ctx: Context) -> None:
+        for number in range(ctx.saved or 0, 10):
+            with engine.begin() as connection:
+                write_step(ctx, connection, number)
+                if (ctx.attempt, number) in {(1, 0), (3, 6)}:
+                    os.kill(os.getpid(), signal.SIGKILL)
+            if (ctx.attempt, number) in {(2, 3), (4, 9)}:
+                os.kill(os.getpid(), signal.SIGKILL)
+
+    with Sandbox(app, ledger=url) as sandbox:
+        job = export.enqueue()
+        sandbox.drain()
+        assert show_delivery(app, job.delivery_id).attempt == 5
+    assert written_steps(engine) == list(range(10))
+
+
+def test_stale_attempt_cannot_save(app):
+    contexts = []
+
+    @app.task(policy=quick(3))
+    def export(ctx: Context) -> None:
+        contexts.append(ctx)
+        if ctx.attempt == 1:
+            ctx.checkpoint("first")
+        else:
+            with pytest.raises(LeaseLost):
+                contexts[0].checkpoint("stale")
+        if ctx.attempt < 3:
+            raise Retry
+
+    job = export.enqueue()
+    drain(app)
+    assert [ctx.saved for ctx in contexts] == [None, "first", "first"]
+    assert attempt_outcomes(app, job.delivery_id)[-1] == DELIVERED
+
+
+@pytest.mark.critical
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+@pytest.mark.parametrize("late_step", [0, 1])
+def test_step_that_commits_after_the_next_attempt_has_started_is_not_repeated(app, engine, late_step):
+    with engine.connect() as stalled:
+
+        @app.task(policy=quick(3))
+        def export(ctx: Context) -> None:
+            stalled.commit()
+            for number in range(ctx.saved or 0, 3):
+                if (ctx.attempt, number) == (1, late_step):
+                    write_step(ctx, stalled, number)
+                    raise Retry
+                with engine.begin() as connection:
+                    write_step(ctx, connection, number)
+
+        export.enqueue()
+        drain(app)
+    assert written_steps(engine) == [0, 1, 2]
+
+
+def test_failures_count_and_each_retry_gets_its_own_value(app):
+    seen = []
+
+    @app.task(policy=quick(2))
+    async def export(ctx: Context, number: int) -> None:
+        seen.append((number, ctx.saved or 0))
+        await ctx.checkpoint_async(number * ctx.attempt)
+        raise ConnectionError
+
+    for number in range(1, 6):
+        export.enqueue(number)
+    drain(app)
+    assert sorted(seen) == [(number, saved) for number in range(1, 6) for saved in (0, number)]
+
+
+def test_replay_keeps_the_value_and_correction_drops_it(app):
+    seen = []
+
+    @app.handler("export")
+    def export(ctx, payload):
+        seen.append(ctx.saved)
+        ctx.checkpoint([7])
+        raise Permanent
+
+    job = app.enqueue("export", {"version": 1}, key=1)
+    drain(app)
+    app.recover(job.delivery_id, reason="fixed")
+    drain(app)
+    app.dead_letters.correct(job.delivery_id, {"version": 2}, reason="wrong version")
+    drain(app)
+    assert seen == [None, [7], None]
+
+
+@pytest.mark.parametrize("saves", [False, True])
+def test_job_with_a_checkpoint_does_not_absorb_new_work(app, saves):
+    @app.task
+    def reindex(ctx: Context) -> None:
+        if saves:
+            ctx.checkpoint(1)
+        raise Snooze(timedelta(hours=1))
+
+    call = reindex.using(key=9, if_pending="keep")
+    call.enqueue()
+    asyncio.run(app.work(burst=True))
+    assert [call.enqueue().created for _ in range(2)] == [saves, False]
+
+
+@pytest.mark.parametrize("value", [object(), float("nan"), "é" * 2048], ids=["object", "nan", "large"])
+def test_value_must_be_a_little_json(value):
+    app = Redrive("sqlite:///unused.db", environment="test")
+
+    @app.task(max_attempts=1)
+    def export(ctx: Context) -> None:
+        with pytest.raises(InvalidInput):
+            ctx.checkpoint(value)
+
+    with Sandbox(app) as sandbox:
+        job = export.enqueue()
+        sandbox.drain()
+        assert attempt_outcomes(app, job.delivery_id) == [DELIVERED]
+
+
+def sync_steps(ctx, payload):
+    for number in range(ctx.saved or 0, 3):
+        ctx.checkpoint(number + 1)
+
+
+async def async_steps(ctx, payload):
+    for number in range(ctx.saved or 0, 3):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ctx.checkpoint_async(number + 1))
+
+
+@pytest.mark.parametrize("isolate", [False, True])
+@pytest.mark.parametrize("function", [sync_steps, async_steps])
+def test_sandbox_interrupts_a_job_at_each_checkpoint_without_a_wait(function, isolate):
+    app = Redrive("sqlite:///unused.db", environment="test")
+    app.handler("export", max_attempts=1, retry_on=(), isolate=isolate)(function)
+    with Sandbox(app) as sandbox:
+        started_at = sandbox.clock()
+        for interrupt, stops in [(True, 3), (False, 0)]:
+            job = app.enqueue("export", {}, key=stops)
+            sandbox.drain(interrupt=interrupt)
+            assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP] * stops + [DELIVERED]
+        assert sandbox.clock() == started_at
