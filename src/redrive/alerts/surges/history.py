@@ -30,6 +30,8 @@ RETRY_US: Final = 3 * MINUTE
 """Time that retries have to cure a failure before it counts."""
 _MAX_SCANNED: Final = 100_000
 """Number of dead letters to scan, and of deliveries that the subjects of one kind share."""
+_MAX_RETRYING: Final = 100_000
+"""Reading the attempts of millions could time out, and so stop every notice during the worst outage."""
 MAX_SAMPLE: Final = 2_000
 """Number of deliveries that are read of one subject."""
 
@@ -71,7 +73,7 @@ class FailureHistory:
         rows = self.tx.rows(sql("surge_dead_letters"), (_MAX_SCANNED, ALERT, self.now - _HISTORY_US))
         failures = [CountedFailure(*row) for row in rows]
         if self._failing:
-            seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
+            seqs = self._find_retrying()
             retrying = self.tx.rows(sql("surge_retrying"), (int_array(self.tx, seqs), self.now - RETRY_US))
             failing = (CountedFailure(*row) for row in retrying if not self._failing.isdisjoint(row[2:5]))
             failures += (failure._replace(delay_us=RETRY_US) for failure in failing)
@@ -83,8 +85,8 @@ class FailureHistory:
         return self.period_start(max(self.now - _HISTORY_US, complete_since(self.tx), *unscanned))
 
     def read_endpoint_failures(self) -> list[DeliveryResult]:
-        """Return every open failure that could be part of a surge, and that its endpoint's streak does not show."""
-        seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
+        """Return the open failures that could be part of a surge, and that no endpoint's streak shows."""
+        seqs = self._find_retrying()
         params = (int_array(self.tx, seqs), max(self.now - LASTING_US, complete_since(self.tx)))
         return list(map(DeliveryResult._make, self.tx.rows(sql("surge_endpoint_failures"), params)))
 
@@ -134,6 +136,10 @@ class FailureHistory:
     def period_start(self, at: int) -> int:
         """Return the start of a time's minute, or of its hour if it is old."""
         return at - at % (MINUTE if at >= self._minutes_since else HOUR)
+
+    def _find_retrying(self) -> list[int]:
+        seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
+        return sorted(seqs)[-_MAX_RETRYING:]
 
 
 def group(items: Iterable[T], key: Callable[[T], K]) -> defaultdict[K, list[T]]:
