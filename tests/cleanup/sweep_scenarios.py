@@ -317,6 +317,13 @@ class Scenario:
         self._options["tenants"] = {"table": tenants.name, "column": "id", "keep": "days", "unit": "d"}
         self.model.retention.tenant_days = {row["id"]: row["days"] for row in tenants.rows if row["days"] is not None}
 
+    def erase_soft_delete_times(self, engine: sa.Engine) -> None:
+        """Give every soft-deleted row the same time, because the database's clock differs between runs."""
+        table = self._sql(self._root)
+        if "soft_delete" in self._options and not isinstance(table.c.removed.type, sa.Boolean):
+            with engine.begin() as db:
+                db.execute(table.update().where(~table.info["live"]).values(removed=sa.text("'2020-01-01 00:00:00'")))
+
     def _use_soft_delete(self) -> None:
         kind, live = self._pick([(self._time, None), (sa.Boolean, False)])
         self._random_column(self._root, "removed", kind, [live])

@@ -75,6 +75,7 @@ def sweep_and_restore(swept: Swept, scenario: Scenario, rng: Random) -> Iterator
             app.run(until_idle=True)
             report = app.sweeps.show(sweep)
             assert report.open == 0
+            scenario.erase_soft_delete_times(swept.engine)
             yield name, report.deleted, report.children, report.held, contents(swept)
             if "archive" in scenario.policies[name] and report.deleted:
                 archived_sweeps.append(sweep)
