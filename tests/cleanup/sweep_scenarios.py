@@ -150,7 +150,7 @@ class Scenario:
 
     def delete_unused_parents(self, engine: sa.Engine) -> None:
         """Delete a third of the rows that no live row refers to, as an application might, unaware of the archive."""
-        deleted = self.deleted(engine)
+        deleted = set() if "soft_delete" in self._options else self.deleted(engine)  # marked rows still refer
         with engine.begin() as db:
             for table in (table for table in self._tables if table.links):
                 referred = {
