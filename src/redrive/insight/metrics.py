@@ -81,7 +81,7 @@ def render_metrics(
 
     def query(tx: Tx) -> _ExpositionBuilder:
         snapshot, page = gauges.read(tx, ledger.estimate()), _ExpositionBuilder()
-        failures = CurrentFailures(tx, snapshot.now_at)
+        failures = CurrentFailures(tx, snapshot.now_at, with_advice=False)
         _add_delivery_metrics(page, snapshot)
         _add_blocker_metrics(page, survey_health(tx, snapshot.now_at, limit=0, failures=failures))
         _add_failure_metrics(page, failures.report(MAX_GROUPS))

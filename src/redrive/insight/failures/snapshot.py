@@ -78,7 +78,10 @@ class CurrentFailures:
         now: int,
         tenant: str | None = None,
         visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
+        *,
+        with_advice: bool = True,
     ) -> None:
+        self._with_advice = with_advice
         self._tx, self._now, self._tenant, self._visible = tx, now, tenant, visible
         self._parts: dict[str, Any] = {}
 
@@ -86,7 +89,9 @@ class CurrentFailures:
     def _live(self) -> FailureSurvey:
         prefer_index_scans(self._tx)
         limits = LIVE_LIMITS if self._tenant is None else TENANT_LIMITS
-        return survey_failures(lambda query: query(self._tx), self._now, limits, self._tenant, self._visible)
+        return survey_failures(
+            lambda query: query(self._tx), self._now, limits, self._tenant, self._visible, with_advice=self._with_advice
+        )
 
     def _stored(self, part: str) -> Any:
         return self._read_part(part) if self._tenant is None and self._visible is None else None

@@ -125,16 +125,21 @@ def survey_failures(
     limits: ScanLimits,
     tenant: str | None = None,
     visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
+    *,
+    with_advice: bool = True,
 ) -> FailureSurvey:
     """Find the current failures of one tenant, or of all.
 
     ``visible`` keeps the seqs that the caller may see. If it is given, stuck tenants are not reported.
+    Without ``with_advice``, the groups' ``new_version`` and ``in_doubt`` are not read.
     """
     seqs, complete = read(lambda tx: failures.find_backlog(tx, now, tenant, limits.failed, limits.scanned))
     if visible is not None:
         seqs = read(lambda tx: [seq for batch in _batches(seqs, _DELIVERY_BATCH) for seq in visible(tx, batch)])
     counts = count_in_batches(read, now, seqs)
-    return assess_counts(read, now, limits, counts, tenant, complete=complete, with_stuck=visible is None)
+    return assess_counts(
+        read, now, limits, counts, tenant, complete=complete, with_stuck=visible is None, with_advice=with_advice
+    )
 
 
 def count_in_batches(read: Reader, now: int, seqs: Sequence[int]) -> list[FailureCount]:
@@ -151,6 +156,7 @@ def assess_counts(
     *,
     complete: bool = True,
     with_stuck: bool = True,
+    with_advice: bool = True,
 ) -> FailureSurvey:
     """Group the counts of a backlog, and find each group's state."""
     is_truncated = not complete
@@ -167,7 +173,9 @@ def assess_counts(
     complete &= len(groups) <= limits.groups and len(suspects) <= limits.suspects
     ranked = _rank([*groups, *stuck])
     totals = Counter(map(_kind_and_state, ranked))
-    records = read(lambda tx: _describe(tx, now, ranked[:MAX_GROUPS], tenant, more=is_truncated))
+    records = read(
+        lambda tx: _describe(tx, now, ranked[:MAX_GROUPS], tenant, more=is_truncated, with_advice=with_advice)
+    )
     report = FailureReport(
         now, now, complete, len(ranked), tuple(FailureTotal(*key, size) for key, size in totals.items()), records
     )
@@ -301,7 +309,7 @@ def _rank(groups: Sequence[Group | StuckTenant]) -> list[Group | StuckTenant]:
 
 
 def _describe(
-    tx: Tx, now: int, ranked: Sequence[Group | StuckTenant], tenant: str | None, *, more: bool
+    tx: Tx, now: int, ranked: Sequence[Group | StuckTenant], tenant: str | None, *, more: bool, with_advice: bool
 ) -> tuple[FailureGroup, ...]:
     """Build the public records, with names, examples and application versions."""
     groups = [group for group in ranked if isinstance(group, Group)]
@@ -311,10 +319,10 @@ def _describe(
     names = failures.destination_names(
         tx, {group.key.subject for group in groups if group.key.kind is FailureKind.DESTINATION}
     )
-    workers = failures.versioned_workers(tx, now) if groups else []
+    workers = failures.versioned_workers(tx, now) if groups and with_advice else []
     has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
     unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
-    options = find_recovery_options(tx, {seq for group in groups for seq in group.backlog.sample_dead()})
+    options = find_recovery_options(tx, {seq for group in groups if with_advice for seq in group.backlog.sample_dead()})
     version_of = cache(partial(failures.worker_version, tx))
     find_destination = cache(partial(destinations.find, tx))
 
@@ -370,7 +378,7 @@ def _describe(
             trend=trend_of(series),
             series=series,
             example=example,
-            in_doubt={options[seq] for seq in backlog.sample_dead()} == {RecoveryOption.ALLOW_IN_DOUBT},
+            in_doubt={options.get(seq) for seq in backlog.sample_dead()} == {RecoveryOption.ALLOW_IN_DOUBT},
             partial=group.partial,
             succeeded_at=group.succeeded_at,
             tested_at=group.tested_at,

@@ -128,7 +128,8 @@ class CauseFinder:
 
     def load_limits(self, scopes: Iterable[Gate]) -> None:
         """Read the restrictions on some limit scopes into :attr:`limits`."""
-        self.limits |= {view.gate: view for view in gates.find_many(self._tx, self._now, set(scopes), only_stored=True)}
+        if unread := set(scopes) - self.limits.keys():
+            self.limits |= {view.gate: view for view in gates.find_many(self._tx, self._now, unread, only_stored=True)}
 
     def examine(self, groups: Sequence[BacklogGroup]) -> Iterator[tuple[BacklogGroup, Cause]]:
         """Yield every reason that each group of unfinished deliveries is not running."""

@@ -204,7 +204,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
 
 def is_erasure_pause(tx: Tx, gate: Gate) -> bool:
     """Return whether a paused scope is a tenant that is being erased. Only the erasure ends that pause."""
-    return gate.kind is GateKind.TENANT and bool(tx.rows(sql("tenant_erasure_running"), (gate.name,)))
+    return gate.kind is GateKind.TENANT and any(name == gate.name for (name,) in tx.rows(sql("tenant_erasure_running")))
 
 
 def is_paused(tx: Tx, now: int, gate: Gate) -> bool:

@@ -10,7 +10,8 @@ WHERE e.due_at IS NULL
 SELECT progress FROM {schema}.tenant_erasure WHERE tenant = $1::text
 
 -- name: tenant_erasure_running
-SELECT 1 FROM {schema}.tenant_erasure WHERE tenant = $1::text AND due_at IS NOT NULL
+-- Without a parameter, all the pauses of a survey share one result.
+SELECT tenant FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL
 
 -- name: tenant_erasure_lock
 SELECT progress FROM {schema}.tenant_erasure WHERE tenant = $1::text FOR UPDATE
