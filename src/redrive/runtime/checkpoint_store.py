@@ -10,7 +10,8 @@ from redrive.domain.delivery import Lease, lease_key
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 from redrive.producer.producer import Producer
-from redrive.worker.checkpoints import NO_CHECKPOINT, CheckpointWrite
+from redrive.worker.checkpoints import CheckpointWrite
+from redrive.worker.context import NO_CHECKPOINT
 
 _WRITE_KIND: Final = "checkpoint"
 

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from functools import partial
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+from redrive.process.deferred_import import DeferredModule
 from redrive.producer.producer import Producer
-from redrive.runtime.checkpoint_store import LedgerCheckpoints
 from redrive.worker.jobs import JobHandler
 from redrive.worker.progress import ProgressWriter
+
+if TYPE_CHECKING:
+    from redrive.runtime import checkpoint_store
+else:
+    checkpoint_store = DeferredModule("redrive.runtime.checkpoint_store")
 
 _log = logging.getLogger("redrive.jobs")
 
@@ -26,7 +32,11 @@ class LedgerJobControl:
         self._app = app
         self._handlers = handlers
         self._progress = ProgressWriter(lambda: app.ledger)
-        self.checkpoints = LedgerCheckpoints(app)
+
+    @cached_property
+    def checkpoints(self) -> checkpoint_store.LedgerCheckpoints:
+        """The store of the jobs' checkpoints."""
+        return checkpoint_store.LedgerCheckpoints(self._app)
 
     def encode_result(self, lease: Lease, value: object) -> EncodedResult | None:
         """Encode a return value, or return None if there is nothing to store."""

@@ -11,7 +11,6 @@ from redrive.domain.payload import canonical_json
 from redrive.errors import PayloadInvalid, PayloadTooLarge
 
 MAX_CHECKPOINT_BYTES: Final = 4096
-NO_CHECKPOINT: Final = "null"
 _NO_PROGRESS: Final = replace(DRAIN_EXCEEDED, message="the job stopped at a checkpoint whose value had not changed")
 
 

@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -18,14 +18,14 @@ from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Conflict, LedgerError
+from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import running_job
-from redrive.worker.checkpoints import (
-    NO_CHECKPOINT,
-    CheckpointStore,
-    CheckpointWrite,
-    StoppedAtCheckpoint,
-    encode_checkpoint,
-)
+
+if TYPE_CHECKING:
+    from redrive.worker import checkpoints
+    from redrive.worker.checkpoints import CheckpointStore, CheckpointWrite
+else:
+    checkpoints = DeferredModule("redrive.worker.checkpoints")
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -35,6 +35,7 @@ HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
 """The name of the running handler, also visible in its threads. It distinguishes automated actions from a person's."""
 
 
+NO_CHECKPOINT: Final = "null"
 CANCEL_CHECK_S: Final = 0.5
 """Minimum seconds between one attempt's queries for a cancellation request."""
 
@@ -200,7 +201,7 @@ class Context:
             LeaseLost: Another attempt has taken over. Let this propagate so that your transaction rolls back.
             InvalidInput: The value is not JSON or is too large, or the connection is unsuitable.
         """
-        encoded = encode_checkpoint(value)
+        encoded = checkpoints.encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
             self._after_checkpoint(store, store.save(self._lease, encoded, self._saved, connection))
@@ -212,7 +213,7 @@ class Context:
             value: Up to 4 KiB of JSON.
             connection: An async connection or session with an open transaction on the ledger's database.
         """
-        encoded = encode_checkpoint(value)
+        encoded = checkpoints.encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
             self._after_checkpoint(store, await store.save_async(self._lease, encoded, self._saved, connection))
@@ -227,7 +228,7 @@ class Context:
         self._guard.note_progress()
         if self.stopping or store.interrupts:
             if write.is_committed or self._stops_next:
-                raise StoppedAtCheckpoint
+                raise checkpoints.StoppedAtCheckpoint
             self._stops_next = True
 
     def holds_lease(self) -> bool:

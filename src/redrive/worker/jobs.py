@@ -44,7 +44,6 @@ from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
-from redrive.worker.checkpoints import is_checkpoint_stop, outcome_of_stop
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.error_details import (
@@ -71,9 +70,10 @@ from redrive.worker.threads import Threads
 
 if TYPE_CHECKING:
     from redrive import logs
-    from redrive.worker import text_log
+    from redrive.worker import checkpoints, text_log
 else:
     logs = DeferredModule("redrive.logs")
+    checkpoints = DeferredModule("redrive.worker.checkpoints")
     text_log = DeferredModule("redrive.worker.text_log")
 
 T = TypeVar("T")
@@ -428,8 +428,8 @@ class JobHandler:
         if context._outcome is not None and await self._was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
-        if self._control is not None and is_checkpoint_stop(exc):
-            return await outcome_of_stop(self._control.checkpoints, context._lease, context._saved)
+        if self._control is not None and checkpoints.is_checkpoint_stop(exc):
+            return await checkpoints.outcome_of_stop(self._control.checkpoints, context._lease, context._saved)
         if timed_out:
             stack = capture(exc, self._package)[1]
             text = text_log.describe_exception(exc) if stack and self.has_text_log() else None
