@@ -1,4 +1,4 @@
-"""The return value and progress of a job."""
+"""The results, progress and checkpoints of jobs."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.domain.payload import canonical_json
-from redrive.errors import InvalidInput
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
+MAX_CHECKPOINT_BYTES: Final = 4096
 MAX_PROGRESS_MESSAGE: Final = 200
 _MAX_COUNT: Final = 2**63 - 1
 
@@ -62,3 +63,18 @@ def check_progress(done: int, total: int | None, message: str) -> JobProgress:
     if not text.isprintable():
         text = "".join(character if character.isprintable() else " " for character in text)
     return JobProgress(int(done), None if total is None else int(total), text)
+
+
+def encode_checkpoint(value: object) -> str:
+    """Return a value as canonical JSON, so that equal values have equal text."""
+    try:
+        encoded = canonical_json(value)
+    except PayloadInvalid as exc:
+        raise PayloadInvalid(f"a checkpoint must be JSON: {exc.message}", param="value", hint=exc.hint) from None
+    if len(encoded) > MAX_CHECKPOINT_BYTES:
+        raise PayloadTooLarge(
+            f"the checkpoint is {len(encoded)} bytes, the limit is {MAX_CHECKPOINT_BYTES}",
+            param="value",
+            hint="save a position, such as the last ID, and keep the data in your own database",
+        )
+    return encoded.decode()

@@ -10,14 +10,13 @@ from redrive.domain.delivery import Lease, lease_key
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 from redrive.producer.producer import Producer
-from redrive.worker.checkpoints import CheckpointWrite
-from redrive.worker.context import NO_CHECKPOINT
+from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite
 
 _WRITE_KIND: Final = "checkpoint"
 
 
 class LedgerCheckpoints:
-    """Implements :class:`~redrive.worker.checkpoints.CheckpointStore` with an application's ledger."""
+    """Implements :class:`~redrive.worker.context.CheckpointStore` with an application's ledger."""
 
     def __init__(self, app: Producer) -> None:
         self._app = app

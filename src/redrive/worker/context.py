@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -16,16 +16,9 @@ from redrive.domain.message import MessageMetadata, decode_metadata
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
-from redrive.domain.results import EncodedResult, JobProgress, check_progress
+from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
 from redrive.errors import Conflict, LedgerError
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import running_job
-
-if TYPE_CHECKING:
-    from redrive.worker import checkpoints
-    from redrive.worker.checkpoints import CheckpointStore, CheckpointWrite
-else:
-    checkpoints = DeferredModule("redrive.worker.checkpoints")
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -38,6 +31,25 @@ HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
 NO_CHECKPOINT: Final = "null"
 CANCEL_CHECK_S: Final = 0.5
 """Minimum seconds between one attempt's queries for a cancellation request."""
+
+
+class CheckpointWrite(NamedTuple):
+    """The result of saving a checkpoint."""
+
+    is_accepted: bool
+    is_committed: bool
+    """False if the checkpoint is in the job's own transaction."""
+
+
+class CheckpointStore(Protocol):
+    """Stores checkpoints as JSON text. ``initial`` is the value from which the attempt continued."""
+
+    interrupts: bool
+    """Whether every checkpoint acts as if the worker were stopping. A sandbox sets this."""
+
+    async def load(self, lease: Lease) -> str: ...
+    def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
+    async def save_async(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
 
 
 class JobControl(Protocol):
@@ -56,6 +68,10 @@ class LeaseLost(Conflict):
     """The attempt no longer holds its lease. No outcome was recorded, so roll back the handler's transaction."""
 
     code = "lease_lost"
+
+
+class StoppedAtCheckpoint(BaseException):
+    """Ends an attempt whose worker is stopping. It is not an ``Exception``, so a job's error handling lets it pass."""
 
 
 class Context:
@@ -201,7 +217,7 @@ class Context:
             LeaseLost: Another attempt has taken over. Let this propagate so that your transaction rolls back.
             InvalidInput: The value is not JSON or is too large, or the connection is unsuitable.
         """
-        encoded = checkpoints.encode_checkpoint(value)
+        encoded = encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
             self._after_checkpoint(store, store.save(self._lease, encoded, self._saved, connection))
@@ -213,7 +229,7 @@ class Context:
             value: Up to 4 KiB of JSON.
             connection: An async connection or session with an open transaction on the ledger's database.
         """
-        encoded = checkpoints.encode_checkpoint(value)
+        encoded = encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
             self._after_checkpoint(store, await store.save_async(self._lease, encoded, self._saved, connection))
@@ -228,7 +244,7 @@ class Context:
         self._guard.note_progress()
         if self.stopping or store.interrupts:
             if write.is_committed or self._stops_next:
-                raise checkpoints.StoppedAtCheckpoint
+                raise StoppedAtCheckpoint
             self._stops_next = True
 
     def holds_lease(self) -> bool:
