@@ -19,6 +19,7 @@ from redrive.worker.stack_capture import describe_frame, is_own_frame, task_pack
 
 _MAX_TASKS: Final = 50
 """Maximum number of an attempt's tasks that one sample follows."""
+_EXECUTOR_FUNCTIONS: Final = ("DaemonExecutor._run_thread", "MainThread._call_beside_loop")
 
 
 class StackSample(NamedTuple):
@@ -110,7 +111,7 @@ def _is_running(task: asyncio.Task[Any]) -> bool:
 def _inside_executor(frames: list[FrameType]) -> list[FrameType]:
     """Drop the frames outside the running task or pool call, which can include the script that started the worker."""
     for index, frame in enumerate(frames):
-        if frame.f_code.co_flags & inspect.CO_COROUTINE or frame.f_code.co_qualname == "DaemonExecutor._run_thread":
+        if frame.f_code.co_flags & inspect.CO_COROUTINE or frame.f_code.co_qualname in _EXECUTOR_FUNCTIONS:
             return frames[index:]
     return []
 
