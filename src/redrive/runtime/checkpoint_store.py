@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, lease_key
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Tx, int_array
+from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
 from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite
 
@@ -21,17 +20,15 @@ class LedgerCheckpoints:
     def __init__(self, app: Producer) -> None:
         self._app = app
         self.interrupts = False
-        self._next_reads: dict[asyncio.AbstractEventLoop, tuple[list[int], asyncio.Task[dict[int, str]]]] = {}
-        """Each event loop's query that has not started yet, with the deliveries that it will read."""
+        self.handlers: set[str] = set()
 
-    async def load(self, lease: Lease) -> str:
-        """Return a job's committed checkpoint. The retries that one claim starts share a query."""
-        loop = asyncio.get_running_loop()
-        if loop not in self._next_reads or self._next_reads[loop][1].cancelled():
-            self._next_reads[loop] = [], loop.create_task(self._read())
-        seqs, query = self._next_reads[loop]
-        seqs.append(lease.seq)
-        return (await asyncio.shield(query)).get(lease.seq, NO_CHECKPOINT)
+    def load(self, lease: Lease) -> str:
+        """Return a job's committed checkpoint."""
+        return self._app.ledger.lookup_sync(partial(_load, lease))
+
+    async def load_async(self, lease: Lease) -> str:
+        """Run :meth:`load` without blocking the event loop."""
+        return await self._app.ledger.lookup(partial(_load, lease))
 
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite:
         """Save a checkpoint in the transaction that an enqueue would use."""
@@ -47,10 +44,10 @@ class LedgerCheckpoints:
         is_accepted = await self._app.ledger.run_in_async(connection, partial(_save, lease, value, initial))
         return CheckpointWrite(is_accepted, is_committed=False)
 
-    async def _read(self) -> dict[int, str]:
-        await asyncio.sleep(0)  # an eager task factory would start this before anyone has joined
-        seqs, _ = self._next_reads.pop(asyncio.get_running_loop())
-        return dict(await self._app.ledger.lookup(lambda tx: tx.rows(sql("checkpoints_find"), (int_array(tx, seqs),))))
+
+def _load(lease: Lease, tx: Tx) -> str:
+    rows = tx.rows(sql("checkpoint_find"), (lease.seq,))
+    return str(rows[0][0]) if rows else NO_CHECKPOINT
 
 
 def _save(lease: Lease, value: str, initial: str, tx: Tx, now: int) -> bool:

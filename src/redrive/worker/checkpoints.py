@@ -5,9 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from redrive.domain.delivery import Lease
 from redrive.domain.outcome import DRAIN_EXCEEDED, SUSPENDED, Outcome
-from redrive.worker.context import CheckpointStore, StoppedAtCheckpoint
+from redrive.worker.context import CheckpointStore, Context, StoppedAtCheckpoint
 
 _NO_PROGRESS: Final = replace(DRAIN_EXCEEDED, message="the job stopped at a checkpoint whose value had not changed")
 
@@ -19,6 +18,6 @@ def is_checkpoint_stop(exc: BaseException) -> bool:
     return isinstance(exc, StoppedAtCheckpoint)
 
 
-async def outcome_of_stop(store: CheckpointStore, lease: Lease, initial: str) -> Outcome:
+async def outcome_of_stop(store: CheckpointStore, context: Context) -> Outcome:
     """Return the outcome of an attempt that a checkpoint ended. It is free only if a changed value was committed."""
-    return _NO_PROGRESS if await store.load(lease) == initial else SUSPENDED
+    return _NO_PROGRESS if await store.load_async(context._lease) == context._initial_checkpoint() else SUSPENDED

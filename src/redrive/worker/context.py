@@ -46,8 +46,11 @@ class CheckpointStore(Protocol):
 
     interrupts: bool
     """Whether every checkpoint acts as if the worker were stopping. A sandbox sets this."""
+    handlers: set[str]
+    """The handlers that have used checkpoints in this process. Their values are loaded before an attempt starts."""
 
-    async def load(self, lease: Lease) -> str: ...
+    def load(self, lease: Lease) -> str: ...
+    async def load_async(self, lease: Lease) -> str: ...
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
     async def save_async(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
 
@@ -117,7 +120,7 @@ class Context:
         self._has_progress = self._cancelled = False
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
-        self._saved = NO_CHECKPOINT
+        self._saved: str | None = None
         self._stops_next = False
         """Whether the next checkpoint ends the attempt even inside a transaction."""
 
@@ -199,7 +202,7 @@ class Context:
     @property
     def saved(self) -> Any:
         """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
-        return json.loads(self._saved)
+        return json.loads(self._initial_checkpoint())
 
     def checkpoint(self, value: object, connection: Any = None) -> None:
         """Save the job's position after a step, so that a later attempt can continue from :attr:`saved`.
@@ -220,7 +223,7 @@ class Context:
         encoded = encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
-            self._after_checkpoint(store, store.save(self._lease, encoded, self._saved, connection))
+            self._after_checkpoint(store, store.save(self._lease, encoded, self._initial_checkpoint(), connection))
 
     async def checkpoint_async(self, value: object, connection: Any = None) -> None:
         """Save the job's position without blocking the event loop. See :meth:`checkpoint`.
@@ -232,7 +235,18 @@ class Context:
         encoded = encode_checkpoint(value)
         if self._control is not None:
             store = self._control.checkpoints
-            self._after_checkpoint(store, await store.save_async(self._lease, encoded, self._saved, connection))
+            write = await store.save_async(self._lease, encoded, self._initial_checkpoint(), connection)
+            self._after_checkpoint(store, write)
+
+    def _initial_checkpoint(self) -> str:
+        """Return the value from which this attempt continues. It is loaded on first use, so other jobs pay nothing."""
+        if self._control is None:
+            return NO_CHECKPOINT
+        if self._saved is None:
+            store = self._control.checkpoints
+            store.handlers.add(self._lease.handler)
+            self._saved = store.load(self._lease) if self._lease.fence > 1 else NO_CHECKPOINT
+        return self._saved
 
     def _after_checkpoint(self, store: CheckpointStore, write: CheckpointWrite) -> None:
         if not write.is_accepted:

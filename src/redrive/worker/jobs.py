@@ -241,8 +241,8 @@ class JobHandler:
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
         context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
-        if lease.fence > 1 and self._control is not None:
-            context._saved = await self._control.checkpoints.load(lease)
+        if lease.fence > 1 and self._control is not None and lease.handler in self._control.checkpoints.handlers:
+            context._saved = await self._control.checkpoints.load_async(lease)  # so that `saved` does not block
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
@@ -429,7 +429,7 @@ class JobHandler:
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
         if self._control is not None and checkpoints.is_checkpoint_stop(exc):
-            return await checkpoints.outcome_of_stop(self._control.checkpoints, context._lease, context._saved)
+            return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
         if timed_out:
             stack = capture(exc, self._package)[1]
             text = text_log.describe_exception(exc) if stack and self.has_text_log() else None

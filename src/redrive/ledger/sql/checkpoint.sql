@@ -11,12 +11,9 @@ ON CONFLICT (seq) DO UPDATE SET fence = excluded.fence, value = excluded.value
 WHERE job_checkpoint.fence = excluded.fence OR (job_checkpoint.fence < excluded.fence AND job_checkpoint.value = $5::text)
 RETURNING seq
 
--- name: checkpoints_find (postgres)
--- $1 seqs
-SELECT seq, value FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
-
--- name: checkpoints_find (sqlite)
-SELECT seq, value FROM job_checkpoint WHERE seq IN (SELECT value FROM json_each(?1))
+-- name: checkpoint_find
+-- $1 seq
+SELECT value FROM {schema}.job_checkpoint WHERE seq = $1::bigint
 
 -- name: purge_checkpoint (postgres)
 -- $1 seqs
