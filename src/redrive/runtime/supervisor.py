@@ -41,6 +41,8 @@ FATAL_EXIT_CODES: Final = frozenset({2, 4})
 """Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
 MAX_RETIRING: Final = 3
 """Maximum number of recycled processes that may still be finishing their attempts beside each worker."""
+_MAX_SLEEP_S: Final = 86_400.0
+"""A selector refuses a timeout of more than 24 days, and a drain can be longer."""
 _NOTICE_VARIABLE: Final = "_REDRIVE_RECYCLING"
 """The environment variable that gives a child ``supervisor's PID:file descriptor`` for its recycling notice."""
 _log = logging.getLogger("redrive.worker")
@@ -272,7 +274,7 @@ class Supervisor:
         wake_times = [child.restart_at for child in self._startable_children() if child.restart_at is not None]
         if self._kill_at is not None:
             wake_times.append(self._kill_at)
-        return max(0.0, min(wake_times) - time.monotonic()) if wake_times else None
+        return min(max(0.0, min(wake_times) - time.monotonic()), _MAX_SLEEP_S) if wake_times else None
 
     def _collect_exited_children(self, exited: Sequence[_SupervisedWorker]) -> None:
         for child in exited:
