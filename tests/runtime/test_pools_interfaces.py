@@ -13,7 +13,7 @@ from tests.support.engine_support import assert_verified
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
 from tests.support.services.postgres import PostgresServer
 
-from redrive import JobSpec, Redrive
+from redrive import JobSpec, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -87,3 +87,16 @@ def test_options_commit_with_the_callers_transaction(postgres: PostgresServer, d
             drive(driver, enqueue(commit))
         assert [app.operations.metadata(job.id) for job in app.operations.search().items] == [{"kept": True}]
         assert_verified(app)
+
+
+@pytest.mark.slow
+def test_worker_warns_only_about_a_pool_without_tasks_or_jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "shop.py").write_text(SHOP)
+    with Redrive() as app:
+        app.init()
+        app.enqueue("report", 0, pool="adhoc", delay="1h", policy=Policy(), allow_unknown=True)
+    pools = [f"--pool={name}" for name in ("default", "reports", "adhoc", "reprots")]
+    result = call("worker", "--app", "shop:app", "--burst", *pools, cwd=tmp_path)
+    (warning,) = (line for line in result.err.splitlines() if line.startswith("warning") and "pool " in line)
+    assert (result.code, "reprots" in warning, "reports" in warning) == (0, True, True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
+from collections import UserString, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -38,6 +38,10 @@ class Envelope(BaseModel):
 class Pair(NamedTuple):
     name: str
     value: Any
+
+
+class LazyString(UserString):
+    """Stands in for Flask-Babel's class, which also equals its text without being a ``str``."""
 
 
 def round_trip(annotation, value):
@@ -89,8 +93,19 @@ def test_arguments_of_the_caller_are_not_modified():
         (Overrides, lambda text: Overrides(text, {1: text})),
     ],
 )
-def test_lazy_string_arrives_as_a_string(annotation, build):
-    assert repr(round_trip(annotation, build(lazystr("Welcome")))) == repr(build("Welcome"))
+@pytest.mark.parametrize("lazy", [lazystr, LazyString], ids=["django", "flask"])
+def test_lazy_string_arrives_as_a_string(annotation, build, lazy):
+    assert repr(round_trip(annotation, build(lazy("Welcome")))) == repr(build("Welcome"))
+
+
+def test_error_names_the_member_of_args_that_cannot_be_stored():
+    task = Redrive().task(name="send")(lambda *args: None)
+    assert task.spec(LazyString("Welcome")).payload == {"*": ["Welcome"]}
+    with pytest.raises(PayloadInvalid, match=r"args\.2\.body: .*object"):
+        task.spec(LazyString("Welcome"), b"\xff", {"body": object()})
+    (cycle := []).append(cycle)
+    with pytest.raises(PayloadInvalid):
+        task.spec(cycle)
 
 
 @pytest.mark.parametrize("data", [{"**": ["types", {"a": "uuid"}], "a": str(ID)}, ["types", {}], {"__type__": "uuid"}])

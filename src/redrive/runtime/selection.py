@@ -6,9 +6,11 @@ from fnmatch import fnmatchcase
 
 from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.pools import DEFAULT_POOL, is_django_queue
 from redrive.domain.spelling import did_you_mean
 from redrive.errors import ConfigError
 from redrive.runtime.application import Application
+from redrive.runtime.backlog import pool_routes
 from redrive.runtime.periodic import schedules_retention
 
 
@@ -35,3 +37,20 @@ def select_handlers(app: Application) -> list[str]:
     if selected := [name for name in names if settings.runs(name, queues.get(name, ()))]:
         return selected
     raise ConfigError("exclude_handler leaves no handler to run", param="exclude_handler", hint="remove an exclusion")
+
+
+def unknown_pool_warnings(app: Application) -> list[str]:
+    """Describe each selected pool that may be misspelled. That is not an error, because any call can name a pool."""
+    known = {DEFAULT_POOL}
+    for job in app.job_handlers.values():
+        known.update(job.django_queues, [job.pool or DEFAULT_POOL])
+        if is_django_queue(job.name):
+            known.add(job.name)
+    if not known.issuperset(selected := app.worker_settings.pools):
+        known.update(route.pool for route in pool_routes(app).read_waiting() if route.pool)
+    return [
+        f"no task declares the pool {pool!r}, and it has no pending jobs; "
+        + did_you_mean(pool, known, f"known pools: {', '.join(sorted(known))}")
+        for pool in selected
+        if pool not in known
+    ]

@@ -21,6 +21,8 @@ except ImportError:
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _MAX_ERRORS: Final = 5
+_MAX_PATH: Final = 8  # a container may contain itself
+_LAZY_CLASSES: Final = ("LazyString", "_LazyString")
 _USE_AN_ID_HINT: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
 _ANNOTATE_HINT: Final = (
     "annotate the exact type, such as set[int] or a dataclass; without an annotation, only JSON values, UUIDs, dates, "
@@ -75,7 +77,9 @@ class Codec:
                 )
             )
         except ValueError:
-            raise self._invalid_error(f"this {type(value).__name__} cannot be stored as JSON", _ANNOTATE_HINT) from None
+            location, member = _find_unsupported(value)
+            problem = f"this {type(member).__name__} cannot be stored as JSON"
+            raise self._invalid_error(problem, _ANNOTATE_HINT, location) from None
         restored, tags = self.load(stored), None
         path = _first_difference(validated, restored)
         if path is not None and may_tag and (tags := find_tags(validated, restored)) is not None:
@@ -134,9 +138,10 @@ def _is_orm_class(cls: object) -> bool:
 
 
 def _is_lazy_string(value: object) -> bool:
-    """Recognize the result of Django's ``gettext_lazy`` or ``reverse_lazy`` without importing Django."""
+    """Recognize the lazy strings of Django, and of Flask-Babel and its forks, without importing them."""
     lazy_class = getattr(sys.modules.get("django.utils.functional"), "Promise", ())
-    return isinstance(value, lazy_class) and value == str(value)
+    is_lazy = isinstance(value, lazy_class) or any(cls.__name__ in _LAZY_CLASSES for cls in type(value).__mro__)
+    return is_lazy and value == str(value)
 
 
 def _lazy_string_text(value: object) -> str:
@@ -152,6 +157,17 @@ def _without_lazy_strings(value: Any) -> Any:
     if type(value) in (list, tuple, set, frozenset):
         return type(value)(map(_without_lazy_strings, value))
     return str(value) if _is_lazy_string(value) else value
+
+
+def _find_unsupported(value: Any, path: tuple[object, ...] = ()) -> tuple[tuple[object, ...], Any]:
+    """Return the path and value of the innermost member that has no JSON form, or else of the value itself."""
+    if len(path) < _MAX_PATH and isinstance(value, list | tuple | dict):
+        for name, member in (members_of(value) or {}).items():
+            try:
+                to_json(member, bytes_mode="base64", fallback=_lazy_string_text)
+            except ValueError:
+                return _find_unsupported(member, (*path, name))
+    return path, value
 
 
 def _first_difference(sent: Any, restored: Any) -> tuple[object, ...] | None:

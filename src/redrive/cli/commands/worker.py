@@ -235,6 +235,7 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
 def _open_app(session: CliSession, *, announce: bool = True) -> Redrive:
     """Open the application's ledger now, to fail before the startup message and not in every child process."""
     from redrive.cli.binding_check import check_binding, warn_if_unbound
+    from redrive.runtime.selection import unknown_pool_warnings
 
     app = session.app(handlers=True)
     if announce:
@@ -245,6 +246,9 @@ def _open_app(session: CliSession, *, announce: bool = True) -> Redrive:
         if session.settings.app and app._has_default_ledger and session.out.is_table and not check_binding(session):
             session.out.note("if a factory or lifespan calls bind(), point --app at a module that binds on import")
         raise
+    if announce:
+        for warning in unknown_pool_warnings(app):
+            session.out.warn(warning)
     return app
 
 

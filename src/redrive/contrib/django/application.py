@@ -21,7 +21,7 @@ from redrive.contrib.django.databases import is_testing, ledger_url, locate_data
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.operations.results import Results
@@ -125,7 +125,17 @@ class DjangoRedrive(Redrive):
         """The ledger, opened on first access."""
         self._follow_database()
         self.was_used |= not self.is_sandboxed
-        return super().ledger
+        try:
+            return super().ledger
+        except RedriveError as exc:
+            if self._url != self._shared_url or not _is_missing_ledger(exc):
+                raise
+            alias = self.config.database
+            raise type(exc)(
+                f"redrive's tables have not been created in DATABASES[{alias!r}]",
+                param="ledger",
+                hint="run: python manage.py migrate" + ("" if alias == "default" else f" --database {alias}"),
+            ) from None
 
     def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied."""
@@ -222,6 +232,12 @@ class DjangoRedrive(Redrive):
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""
         self._handlers.pop(name, None)
+
+
+def _is_missing_ledger(error: RedriveError) -> bool:
+    """Return whether creating the ledger fixes an error. Its class depends on the database, and has other causes."""
+    hint = error.hint or ""
+    return hint in ("run: redrive init", "create it with: redrive init") or "redrive init to add a ledger" in hint
 
 
 app: Final = DjangoRedrive(read_config())

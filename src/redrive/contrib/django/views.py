@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import inspect
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from django.conf import global_settings, settings
 from django.contrib.auth.views import redirect_to_login
@@ -32,11 +33,20 @@ def actor_from_permissions(request: HttpRequest) -> Actor | None:
 
     In a tenant's schema, the actor has access to no tenant, because a customer may have granted the permission.
     """
-    roles = [role for role in Role if role >= Role.VIEWER and request.user.has_perm(f"redrive.{role.label}")]
+    roles = [role for role in Role if role >= Role.VIEWER and _has_permission(request.user, f"redrive.{role.label}")]
     if not roles:
         return None
     tenants: frozenset[str] | None = frozenset() if is_in_tenant_schema(request) else None
     return Actor(str(request.user.get_username()), max(roles), "console", tenants)
+
+
+def _has_permission(user: Any, permission: str) -> bool:
+    """Check a global permission, also if the user model's ``has_perm`` requires its object argument."""
+    try:
+        inspect.signature(user.has_perm).bind(permission)
+    except TypeError:
+        return bool(user.has_perm(permission, None))
+    return bool(user.has_perm(permission))
 
 
 def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:

@@ -53,6 +53,12 @@ class Console(TransactionTestCase):
             assert self.client.get("/ops/jobs/healthz").json() == {"status": "ok"}
             assert self.client.head("/ops/jobs/healthz?require_worker").status_code == 503
 
+    def test_user_model_may_require_or_lack_the_object_of_a_permission(self):
+        client = log_in("ada")
+        for has_perm in (lambda user, perm, obj: obj is None, lambda user, perm: True):
+            with patch.object(User, "has_perm", has_perm):
+                assert client.get("/ops/jobs/").status_code == 200
+
     def test_console_access_follows_django_permissions(self):
         job = create_group.enqueue("staff").delivery_id
         page = f"/ops/jobs/deliveries/{job}"
