@@ -17,12 +17,13 @@ import pytest
 from tests.support.cli_rig import CliResult, command, environment, ok, run
 from tests.support.raw_sql import execute
 
-from redrive import Context, Permanent, Redrive
+from redrive import Context, Permanent, Policy, Redrive, Retry
 from redrive.domain.gates import Gate
 from redrive.errors import LedgerReadOnly
 from redrive.ledger import opening
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.transfer.copy import copy_ledger
+from redrive.testing import Clock
 from redrive.webhooks.settings import DestinationSettings
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("ledger-copy")]
@@ -104,6 +105,24 @@ def test_copy_keeps_inherited_limits_their_spent_tokens_and_exemptions(source_ap
     assert copy(source_app, database).code == 0
     with application(database) as new:
         assert enqueue_and_run(new, "after", "acme", "free", "late") == ["acme", "free", "free", "late", "late"]
+
+
+def test_job_continues_from_its_checkpoint_in_the_copy(tmp_path: Path, database: str) -> None:
+    def export(ctx: Context) -> str:
+        ctx.checkpoint([AWKWARD_TEXT, ctx.attempt])
+        if ctx.saved is None:
+            raise Retry
+        return str(ctx.saved[0])
+
+    with Redrive(f"sqlite:///{tmp_path}/shop.db", clock=Clock()) as old, Redrive(database) as new:
+        old.init()
+        job = old.task(policy=Policy(max_attempts=2, base="1ms", cap="1ms", floor="1ms"))(export).enqueue()
+        old.run(burst=True)
+        assert old.operations.result(job.id).state == "waiting"
+        assert copy(old, database).code == 0
+        new.task(export)
+        new.run(until_idle=True)
+        assert new.results.wait(job.id) == AWKWARD_TEXT
 
 
 def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: str) -> None:

@@ -8,6 +8,8 @@ from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from tests.support.copies import copy_of
 from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
 from tests.support.waiting import until, until_async
 
@@ -271,3 +273,49 @@ def test_sandbox_interrupts_a_job_at_each_checkpoint_without_a_wait(function, is
             sandbox.drain(interrupt=interrupt)
             assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP] * stops + [DELIVERED]
         assert sandbox.clock() == started_at
+
+
+@pytest.mark.parametrize("is_sandboxed", [False, True], ids=["worker", "sandbox"])
+def test_async_checkpoint_commits_and_rolls_back_with_its_connection(app, engine, is_sandboxed):
+    url = (
+        app.url.partition("?")[0].replace("postgresql:", "postgresql+asyncpg:").replace("sqlite:", "sqlite+aiosqlite:")
+    )
+
+    @app.task(policy=quick(2))
+    async def export(ctx: Context) -> int:
+        if ctx.attempt == 2:
+            return ctx.saved
+        async with AsyncSession(create_async_engine(url, poolclass=sa.NullPool)) as session:
+            for number, end in enumerate((session.commit, session.rollback)):
+                await session.execute(sa.text("INSERT INTO step VALUES (:number)"), {"number": number})
+                await ctx.checkpoint_async(number + 1, connection=session)
+                await end()
+        raise Retry
+
+    with Sandbox(app) if is_sandboxed else contextlib.nullcontext():
+        job = export.enqueue()
+        if not is_sandboxed:
+            drain(app)
+        assert (job.result(), written_steps(engine)) == (1, [0])
+
+
+@pytest.mark.slow
+def test_staging_copy_cancels_a_job_with_a_checkpoint_and_keeps_the_value_for_replays(app, url, request):
+    def export(ctx: Context, is_fatal: bool) -> int:
+        if ctx.saved:
+            return ctx.saved
+        ctx.checkpoint(7)
+        raise Permanent("disk full") if is_fatal else Retry(after="1h")
+
+    dead, pending = map(app.task(name="export")(export).enqueue, (True, False))
+    app.run(burst=True)
+    with copy_of(url, request) as copy_url, Redrive(copy_url, environment="staging") as staging:
+        staging.task(name="export")(export)
+        staging.adopt_ledger("test", reason="refresh")
+        staging.recover(dead.id, reason="fixed")
+        drain(staging)
+        assert (staging.operations.result(pending.id).state, staging.operations.result(dead.id).value) == (
+            "cancelled",
+            7,
+        )
+        assert_verified(staging)

@@ -58,6 +58,13 @@ def describe(ctx: Context) -> list:
     return [ctx.pool, ctx.metadata]
 
 
+@app.task
+def export(ctx: Context) -> list:
+    ctx.checkpoint(1, connection=connection)
+    async_to_sync(ctx.checkpoint_async)(2)
+    return [ctx.saved, ctx.stopping]
+
+
 def names():
     return set(Group.objects.values_list("name", flat=True))
 
@@ -195,6 +202,9 @@ class Immediate(TestCase):
         with self.assertRaises(JobFailed) as caught:
             job.result()
         assert isinstance(caught.exception.__cause__, Retry)
+
+    def test_checkpoint_does_not_end_the_task(self):
+        assert export.enqueue().result() == [None, False]
 
     def test_delayed_job_does_not_run(self):
         self.assertRaises(ResultUnavailable, create_group.using(delay="1h").enqueue("staff").result)
