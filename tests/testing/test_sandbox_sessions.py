@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from redrive import JobSpec, Redrive
+from redrive import Context, JobSpec, Redrive
 from redrive.errors import ConfigError, InvalidInput
 from redrive.testing import Sandbox
 
@@ -310,3 +310,74 @@ def test_job_with_another_driver_warns_that_it_is_outside_the_transaction(notes,
         session.commit()
         with pytest.warns(RuntimeWarning, match="asyncpg, not psycopg"):
             box.drain()
+
+
+@pytest.mark.promise("sandbox-eager")
+@pytest.mark.parametrize(
+    ("url", "in_database", "open_caller"),
+    [
+        ("memory", False, Session),
+        ("memory", False, rolled_back),
+        ("file", True, Session),
+        ("file", False, sa.Engine.connect),
+        ("postgres", False, rolled_back),
+    ],
+    indirect=["url"],
+)
+def test_eager_job_runs_at_commit_and_sees_its_rows(notes, url, in_database, open_caller):
+    with Sandbox(notes.jobs, ledger=url if in_database else None, eager=True), open_caller(notes.engine) as caller:
+        notes.add(caller, "rollback")
+        caller.rollback()
+        with caller.begin():
+            with caller.begin_nested():
+                notes.add(caller, "a")
+            assert notes.ran == []
+        assert (notes.ran, caller.scalars(NAMES).all()) == (["a"], ["a", "a copy"])
+
+
+@pytest.mark.promise("sandbox-eager")
+@pytest.mark.parametrize(("url", "is_rolled_back"), [("file", False), ("postgres", True)], indirect=["url"])
+def test_eager_job_runs_when_an_async_session_commits(url, is_rolled_back):
+    notes = async_notes(url)
+
+    async def request():
+        async with notes.engine.connect() as connection:
+            await connection.execute(CREATE)
+            if not is_rolled_back:
+                await connection.commit()
+            async with AsyncSession(connection, join_transaction_mode="create_savepoint") as session:
+                await notes.add_async(session, "a")
+                assert notes.ran == []
+                await session.commit()
+                names = (await session.scalars(NAMES)).all()
+        await notes.engine.dispose()
+        return names
+
+    with Sandbox(notes.jobs, eager=True):
+        assert asyncio.run(request()) == ["a", "a copy"]
+
+
+@pytest.mark.promise("checkpoints")
+@pytest.mark.parametrize(
+    ("url", "in_database", "open_session"),
+    [
+        ("memory", False, rolled_back),
+        ("file", False, Session),
+        ("file", True, Session),
+        ("postgres", True, rolled_back),
+    ],
+    indirect=["url"],
+)
+def test_checkpoint_commits_and_rolls_back_with_a_session(notes, url, in_database, open_session):
+    @notes.jobs.task(max_attempts=1)
+    def export(ctx: Context):
+        notes.ran.append(ctx.saved)
+        for number in range(ctx.saved or 0, 3):
+            with Session(notes.engine) as step, step.begin():
+                step.execute(INSERT, {"name": str(number)})
+                ctx.checkpoint(number + 1, connection=step)
+
+    with Sandbox(notes.jobs, ledger=url if in_database else None) as box, open_session(notes.engine) as session:
+        export.enqueue()
+        box.drain(interrupt=True)
+        assert (notes.ran, session.scalars(NAMES).all()) == ([None, 1, 2], ["0", "1", "2"])

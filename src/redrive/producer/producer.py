@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from operator import attrgetter
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar, Unpack, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
@@ -91,6 +91,14 @@ def _process_name() -> str:
     return f"{socket.gethostname()}:{os.getpid()}"
 
 
+class WriteObserver(Protocol):
+    """Follows the calls that enqueue or publish, so that an eager sandbox can run their deliveries."""
+
+    def after_write(self, connection: Any) -> None: ...
+    async def after_write_async(self, connection: Any) -> None: ...
+    def adjust_child(self, item: NewDelivery) -> NewDelivery: ...
+
+
 class Producer(ReportsWrongTypes):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
@@ -104,6 +112,8 @@ class Producer(ReportsWrongTypes):
     """In a copy, the producer that owns the connections."""
     _on_ledger_open: Callable[[Ledger], None] | None = None
     """Set by a sandbox, which adapts the ledger to the test's transactions."""
+    _write_observer: WriteObserver | None = None
+    """Set by an eager sandbox."""
 
     def __init__(
         self,
@@ -456,10 +466,10 @@ class Producer(ReportsWrongTypes):
             One result per job, in order.
         """
         if not self._hooks.registered.enqueue:
-            return self._enqueue(specs, allow_unknown, connection)
+            return self._after_write(self._enqueue(specs, allow_unknown, connection), connection)
         with self._enqueue_middleware(batch := list(specs)) as chain:
             jobs = chain.result = self._enqueue(batch, allow_unknown, connection)
-        return jobs
+        return self._after_write(jobs, connection)
 
     def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         """Enqueue jobs atomically. A large batch is sent in parts while it is prepared, if the ledger allows that."""
@@ -494,10 +504,12 @@ class Producer(ReportsWrongTypes):
     ) -> list[Job]:
         """Enqueue several jobs atomically without blocking the event loop. See :meth:`enqueue_many`."""
         if not self._hooks.registered.enqueue:
-            return await self._enqueue_async(specs, allow_unknown, connection)
+            return await self._after_write_async(
+                await self._enqueue_async(specs, allow_unknown, connection), connection
+            )
         with self._enqueue_middleware(batch := list(specs)) as chain:
             jobs = chain.result = await self._enqueue_async(batch, allow_unknown, connection)
-        return jobs
+        return await self._after_write_async(jobs, connection)
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         request = self._job_request(self._with_inherited_tenant(specs), allow_unknown, connection)
@@ -520,6 +532,8 @@ class Producer(ReportsWrongTypes):
         if (parent_job := running_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
+            if self._write_observer is not None:
+                items = list(map(self._write_observer.adjust_child, items))
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
         return request_type(self._path_of(connection), self.producer, items, is_ordered=any(map(_ORDERING, items)))
 
@@ -630,7 +644,7 @@ class Producer(ReportsWrongTypes):
             One result per event, in order.
         """
         request = self._event_request(events, connection)
-        return self._report(request, self._submit(request, connection))
+        return self._after_write(self._report(request, self._submit(request, connection)), connection)
 
     def publish_system_event(
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
@@ -650,7 +664,8 @@ class Producer(ReportsWrongTypes):
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
         request = self._event_request(events, connection)
-        return self._report(request, await self._submit_async(request, connection))
+        publications = self._report(request, await self._submit_async(request, connection))
+        return await self._after_write_async(publications, connection)
 
     def _report(self, request: PublishRequest, results: Sequence[PublishResult]) -> list[Publication]:
         """Return the publications, and log each event type once if the destination that it named did not get it."""
@@ -730,6 +745,17 @@ class Producer(ReportsWrongTypes):
                 return _emit_spans(request, results, started_ns)
             with self.rejections.drain_counts() as counts:
                 return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
+
+    def _after_write(self, result: T, connection: Any) -> T:
+        """Report a finished call to an eager sandbox, if there is one, and return the call's result."""
+        if self._write_observer is not None and current_dry_run() is None:
+            self._write_observer.after_write(connection)
+        return result
+
+    async def _after_write_async(self, result: T, connection: Any) -> T:
+        if self._write_observer is not None and current_dry_run() is None:
+            await self._write_observer.after_write_async(connection)
+        return result
 
     def current_transaction(self) -> Any:
         """Return the connection whose transaction writes join by default. Only Django's application has one."""

@@ -59,6 +59,7 @@ class BatchRegistry(Producer):
             draft.collect(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)
             created = draft.commit(draft.create(key))
+        self._after_write(None, connection)
         return Batch(self, draft.batch_id, str(draft.tenant), created=bool(created))
 
     async def batch_async(
@@ -77,6 +78,7 @@ class BatchRegistry(Producer):
             await draft.collect_async(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)
             created = await draft.commit_async(draft.create(key))
+        await self._after_write_async(None, connection)
         return Batch(self, draft.batch_id, str(draft.tenant), created=bool(created))
 
     def get_batch(self, batch_id: str) -> Batch:

@@ -172,7 +172,9 @@ class SessionMirror:
             self._direct_writers.add(connection)
             return call(connection)
         _require_transaction(connection)
-        write = _UncommittedWrite(call, weakref.ref(connection), weakref.ref(_owner(caller)), _savepoints(connection))
+        write = _UncommittedWrite(
+            call, weakref.ref(connection), weakref.ref(transaction_owner(caller)), _savepoints(connection)
+        )
         with self._in_transaction_of([connection]) as ledger_connection:
             result = call(ledger_connection)
             self._writes.append(write)
@@ -308,7 +310,8 @@ def _require_transaction(connection: Connection) -> None:
         raise callers.autocommit_error("use a connection without isolation_level AUTOCOMMIT")
 
 
-def _owner(caller: Session | Connection) -> SessionTransaction | Connection:
+def transaction_owner(caller: Session | Connection) -> SessionTransaction | Connection:
+    """Return the session's transaction that commits a caller's writes, or the connection if no session uses it."""
     if isinstance(caller, Session):
         return caller.get_transaction() or caller.connection()
     users = [transaction for transaction in session_transactions() if caller in connections_of(transaction)]

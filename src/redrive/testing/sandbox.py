@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import inspect
 import json
 import logging
@@ -40,6 +41,7 @@ from redrive.tasks.arguments import split_tags
 from redrive.tasks.task import Task
 from redrive.testing import embedded_workers
 from redrive.testing.clock import Clock
+from redrive.testing.eager import EagerRunner, next_due_without_repeats
 from redrive.testing.inbox import SandboxReceiver
 from redrive.testing.ledgers import ENVIRONMENT as ENVIRONMENT
 from redrive.testing.ledgers import ledger_in, temporary_ledger
@@ -127,18 +129,38 @@ class Sandbox(ReportsWrongTypes):
             ``connection=``. On PostgreSQL, the ledger has its own schema, which is emptied for each sandbox and dropped
             when the process exits. On SQLite, its tables are dropped on exit. Defaults to a temporary SQLite file.
         clock: The clock to use. Defaults to a new :class:`Clock` set to the current time.
+        eager: Run jobs as soon as they are committed, without a call to :meth:`drain`. Defaults to False.
     """
 
-    def __init__(self, app: Redrive, *, ledger: str | None = None, clock: Clock | None = None) -> None:
+    def __init__(
+        self, app: Redrive, *, ledger: str | None = None, clock: Clock | None = None, eager: bool = False
+    ) -> None:
         self.app = app
         self.clock = clock or Clock()
         self._given = ledger
         """The URL of the ledger to use, or None for a temporary SQLite file."""
         self._inboxes: list[SandboxReceiver] = []
         self._drain_lock = threading.Lock()
+        self._is_draining = False
+        self._is_eager = eager
+        self._eager_runner = EagerRunner(self)
         self._mirror: SessionMirror | None = None
         self._block_on: Callable[[Coroutine[Any, Any, None]], None] = run_in_shared_loop
         self._job_connections: Callable[[Redrive], contextlib.AbstractAsyncContextManager[Any]] = contextlib.nullcontext
+
+    @property
+    def eager(self) -> bool:
+        """Whether jobs run as soon as they are committed, including delayed jobs and retries. You can set this.
+
+        A delayed job that a task enqueues for itself stays pending. A failure is raised only by the job's ``result()``.
+        """
+        return self._is_eager
+
+    @eager.setter
+    def eager(self, is_eager: bool) -> None:
+        self._is_eager = is_eager
+        if self.app._drain_sandbox == self._drain_for_result:
+            self.app._write_observer = self._eager_runner if is_eager else None
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
@@ -183,9 +205,11 @@ class Sandbox(ReportsWrongTypes):
         self._follow_sessions(stack, is_temporary=is_temporary)
         self._stop_schedules(app.known_schedules)
         stack.callback(embedded_workers.retire, app)
+        self.eager = self._is_eager
 
     def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
         from redrive.testing import job_connections, open_connections
+        from redrive.testing.eager_commits import CommitWatcher
         from redrive.testing.mirror import SessionMirror
 
         open_connections.start_tracking()
@@ -193,7 +217,22 @@ class Sandbox(ReportsWrongTypes):
         self._job_connections = job_connections.prepared
         self._mirror = SessionMirror(self.app, is_temporary=is_temporary)
         stack.enter_context(self._mirror.installed())
+        self._commit_watcher = CommitWatcher(self._eager_runner)
+        stack.enter_context(self._commit_watcher.installed())
         stack.callback(open_connections.unlock_sqlite_file, self.app.url)
+
+    def _eager_context(self) -> contextvars.Context:
+        """Return the context in which a sync caller's eager run starts."""
+        return contextvars.copy_context()
+
+    def _defer_to_commit(self, connection: Any) -> bool:
+        """Arrange an eager run for the commit of the caller's transaction. Return False if there is no transaction."""
+        if connection is not None:
+            self._commit_watcher.watch(connection)
+        return connection is not None
+
+    async def _defer_to_commit_async(self, connection: Any) -> bool:
+        return self._defer_to_commit(connection)
 
     def _restore(self, attributes: dict[str, Any], queues: Mapping[str, Any]) -> None:
         for name, value in attributes.items():
@@ -268,7 +307,7 @@ class Sandbox(ReportsWrongTypes):
             with contextlib.suppress(Conflict):  # a job has paused it
                 self.app.schedules.pause(name, reason=_PAUSE_REASON, actor=_PAUSE_ACTOR)
 
-    async def _work_until(self, ends_at: int | None) -> None:
+    async def _work_until(self, ends_at: int | None, *, skips_repeats: bool = False) -> None:
         """Run a burst at each time that work is due, up to ``ends_at`` or until none is left."""
         bursts = 0
         while bursts < MAX_ITEMS:
@@ -276,6 +315,8 @@ class Sandbox(ReportsWrongTypes):
             if stuck := await asyncio.to_thread(self._stuck_handlers):
                 raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
             due_at = None if burst_result is None else burst_result.next_due_at
+            if skips_repeats and due_at is not None:
+                due_at = await asyncio.to_thread(next_due_without_repeats, self.app, self.clock(), due_at)
             if ends_at is not None and (due_at is None or due_at > ends_at):
                 due_at = ends_at if self.clock() < ends_at else None
             if due_at is None:
@@ -290,7 +331,7 @@ class Sandbox(ReportsWrongTypes):
         already_dead = {
             (dead_letter.delivery, dead_letter.generation) for dead_letter in await asyncio.to_thread(self.dead_letters)
         }
-        with _ExceptionRecorder() as exception_recorder:
+        with _ExceptionRecorder() as exception_recorder, patch.object(self, "_is_draining", True):
             async with self._job_connections(self.app):
                 await self._work_until(ends_at)
         new_dead_letters = [
@@ -451,6 +492,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_endpoint_address_policy",
     "_drain_sandbox",
     "_block_on_sandbox",
+    "_write_observer",
     "_runs_schedules",
     "_secret_keys",
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -107,10 +108,23 @@ def test_django_transaction_and_console_test_suites_pass(project: Project) -> No
     project.test("suites.ledger", "suites.console", "suites.drivers")
 
 
-@pytest.mark.promise("django-test-case")
+@pytest.mark.promise("django-test-case", "sandbox-eager")
 @pytest.mark.full_except("sqlite")
 def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
-    project.test("suites.typed_tasks")
+    project.test("suites.typed_tasks", "suites.eager")
+
+
+@pytest.mark.full_except("postgres")
+def test_missing_ledger_is_reported_with_the_migrate_command(project: Project) -> None:
+    code = (
+        "from django.db import connection; connection.cursor().execute('CREATE TABLE sale (id integer)');"
+        "from shop.tasks.groups import create_group; create_group.enqueue('staff')"
+    )
+    with project.start("redrive", "status", stderr=subprocess.PIPE) as process:
+        outputs = [process.communicate(timeout=300)[1], project.manage("shell", "-c", code, status=1)]
+    for output in outputs:
+        assert "manage.py migrate" in output
+        assert "redrive init" not in output
 
 
 @pytest.mark.promise("django-tasks")

@@ -147,3 +147,12 @@ def test_check_warns_of_alembic_only_if_the_ledger_is_not_hidden(migrations):
     script = migrations / "env.py"
     script.write_text(script.read_text().replace("**conf_args", "include_name=None, **conf_args"))
     assert "alembic" in checks()
+
+
+@pytest.mark.promise("sandbox-eager")
+def test_eager_sandbox_runs_a_job_within_its_request(shop):
+    app = shop.create_app("sqlite://")
+    with Sandbox(shop.jobs, eager=True):
+        assert app.test_client().post("/customers", data={"email": "ada"}).status_code == 201
+        with app.app_context():
+            assert shop.db.session.get(shop.Customer, "ada").is_welcomed

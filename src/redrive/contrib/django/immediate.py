@@ -120,7 +120,7 @@ class _ImmediateResults(Results):
         if delivery_id not in self._outcomes:
             raise ResultUnavailable(
                 f"job {delivery_id} has not run, because ImmediateBackend runs only typed tasks that are due",
-                hint="use DjangoSandbox to run delayed jobs",
+                hint="use DjangoSandbox(eager=True) to run delayed jobs",
             )
         if isinstance(outcome := self._outcomes[delivery_id], Exception):
             raise outcome

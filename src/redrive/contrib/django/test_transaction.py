@@ -27,6 +27,8 @@ class SavepointMirror:
         self._django_connection = django_connection
         self._ledger = ledger
         self._savepoints: list[str] = []
+        self.after_commit: Callable[[], None] | None = None
+        """Called once, when the outermost ``atomic()`` block ends."""
 
     @contextlib.contextmanager
     def installed(self) -> Iterator[None]:
@@ -63,6 +65,9 @@ class SavepointMirror:
         if name in self._savepoints:
             self._sqlite.execute(f'RELEASE "{name}"')
             del self._savepoints[self._savepoints.index(name) :]
+        if not self.is_open and (callback := self.after_commit) is not None:
+            self.after_commit = None
+            callback()
 
     def _roll_back(self, original: Callable[[str], None], name: str) -> None:
         original(name)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 from typing import Any, Self
 from unittest.mock import patch
 
+from asgiref.sync import sync_to_async
 from django.db import connections
 
 from redrive.contrib.django.application import app
@@ -27,10 +29,11 @@ class DjangoSandbox(Sandbox):
 
     Args:
         clock: The clock to use. Defaults to a new ``Clock`` set to the current time.
+        eager: Run jobs as soon as they are committed, without a call to ``drain()``. Defaults to False.
     """
 
-    def __init__(self, *, clock: Clock | None = None) -> None:
-        super().__init__(app, clock=clock)
+    def __init__(self, *, clock: Clock | None = None, eager: bool = False) -> None:
+        super().__init__(app, clock=clock, eager=eager)
         self._test_connections: list[Any] = []
         self._cleanup = contextlib.ExitStack()
 
@@ -63,6 +66,22 @@ class DjangoSandbox(Sandbox):
     def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
         """Ignore SQLAlchemy, because jobs follow Django's transactions."""
 
+    def _eager_context(self) -> contextvars.Context:
+        # Under sync_to_async(), the caller's context would send an async job's queries to the caller's busy thread.
+        return contextvars.Context()
+
+    def _defer_to_commit(self, connection: Any) -> bool:
+        if app.current_transaction() is None:
+            return connection is not None and not hasattr(connection, "vendor")
+        if app.savepoint_mirror is not None:
+            app.savepoint_mirror.after_commit = self._eager_runner.run
+        elif all(callback != self._eager_runner.run for _, callback, _ in app.connection.run_on_commit):
+            app.connection.on_commit(self._eager_runner.run)
+        return True
+
+    async def _defer_to_commit_async(self, connection: Any) -> bool:
+        return await sync_to_async(self._defer_to_commit)(connection)
+
     def __exit__(self, *exc: object) -> None:
         self._cleanup.close()
         close_async_connections()  # they would keep the test database from being destroyed
@@ -70,7 +89,7 @@ class DjangoSandbox(Sandbox):
         if self._given is not None:
             app.init()
 
-    async def _work_until(self, ends_at: int | None) -> None:
+    async def _work_until(self, ends_at: int | None, *, skips_repeats: bool = False) -> None:
         """Run the jobs on the test's connections, if the test is in a transaction."""
         with contextlib.ExitStack() as stack:
             if app.savepoint_mirror is not None:
@@ -81,7 +100,7 @@ class DjangoSandbox(Sandbox):
                     )
                 stack.enter_context(shared_with_all_threads(self._test_connections))
                 stack.enter_context(one_job_at_a_time(app))
-            await super()._work_until(ends_at)
+            await super()._work_until(ends_at, skips_repeats=skips_repeats)
 
 
 def sandbox_for_current_test() -> Sandbox:
