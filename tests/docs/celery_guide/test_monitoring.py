@@ -18,7 +18,8 @@ from tests.support.waiting import DEADLINE_S, NEVER_S, until
 from redrive import Context, NoOp, Policy, Retry, current_context
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.errors import ResultUnavailable
+from redrive.domain.identity import to_text
+from redrive.errors import InvalidInput, NotFound, ResultUnavailable
 
 pytestmark = pytest.mark.slow
 
@@ -101,6 +102,7 @@ def test_result_is_read_from_the_job_or_by_its_id(box, record):
 
 
 @row("`result.state`")
+@row("`result.ready()`, `result.successful()`")
 @row("`result.revoke()`")
 def test_state_follows_the_job_but_its_attribute_does_not(app, box, record, fail, calls):
     running = app.task(name="running")(lambda: state(app, current_context())).enqueue()
@@ -158,3 +160,12 @@ def test_running_task_sees_a_cancellation(app, box, calls):
     job = abortable.enqueue()
     box.drain()
     assert (calls, state(app, job)) == ([True], "cancelled")
+
+
+@row("An unknown ID is `PENDING`")
+def test_unknown_and_malformed_ids_raise(app, box):
+    for read in (app.operations.result, app.operations.progress):
+        with pytest.raises(NotFound):
+            read(to_text("dlv", bytes(16)))
+        with pytest.raises(InvalidInput):
+            read("d9078da5-9915-40a0-bfa1-392c7bde42ed")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sqlite3
 import threading
 import time
@@ -16,9 +17,21 @@ from uuid import UUID
 
 import pytest
 from tests.docs.celery_guide.rows import row, run_due_jobs, state
-from tests.support.waiting import DEADLINE_S
+from tests.support.engine_support import running_worker
+from tests.support.waiting import DEADLINE_S, until, until_async
 
-from redrive import Context, NoOp, PayloadInvalid, Permanent, Policy, Redrive, Retry, WorkerSettings, current_context
+from redrive import (
+    Context,
+    InvalidInput,
+    NoOp,
+    PayloadInvalid,
+    Permanent,
+    Policy,
+    Redrive,
+    Retry,
+    WorkerSettings,
+    current_context,
+)
 from redrive.testing import Sandbox
 
 pytestmark = pytest.mark.slow
@@ -99,7 +112,6 @@ def test_sync_tasks_share_a_process_unless_they_are_isolated(app, box):
 
 
 @row("`task.delay(x)`, `task.apply_async((x,), ...)`")
-@row("`task_always_eager`")
 def test_sandbox_runs_enqueued_calls_when_it_is_drained(box, record, calls):
     record.enqueue(1)
     record.using(tenant="acme").enqueue(2)
@@ -263,3 +275,94 @@ def test_job_that_outlasts_its_lease_runs_once(tmp_path, calls):
         job = app.task(name="slow")(lambda: time.sleep(7) or calls.append(current_context().holds_lease())).enqueue()
         run_due_jobs(app)
         assert (calls, state(app, job)) == ([True], "delivered")
+
+
+@row("An exception fails the task")
+def test_only_explicit_retries_are_repeated_as_in_celery(calls):
+    from celery import Celery
+
+    def work(how, retry):
+        calls.append(how)
+        raise retry() if how == "retry" else KeyError
+
+    with Celery(set_as_current=False, broker="memory://") as celery:
+
+        @celery.task(bind=True, shared=False)
+        def original(self, how):
+            work(how, self.retry)
+
+        for how in ("retry", "fail"):
+            original.apply((how,))
+    with Sandbox(Redrive(task_defaults={"max_attempts": 4, "retry_on": ()}), eager=True) as box:
+        ported = box.app.task(name="ported")(lambda how: work(how, Retry))
+        for how in ("retry", "fail"):
+            ported.enqueue(how)
+        assert calls[:5] == calls[5:] == ["retry"] * 4 + ["fail"]
+        ported.using(policy=ONCE).enqueue("retry")
+        assert attempts(box) == [1, 1, 4]
+
+
+@row("`task_always_eager`")
+def test_eager_sandbox_runs_a_delayed_job_and_stores_its_result(app, record):
+    with Sandbox(app, eager=True):
+        assert app.operations.result(record.using(delay="1h").enqueue(42).id).value == 42
+
+
+@row("Tasks can use `signal`")
+@row("`soft_time_limit`")
+def test_only_an_isolated_task_can_handle_an_alarm(app, box):
+    def alarm():
+        try:
+            signal.signal(signal.SIGALRM, lambda *_: 1 / 0)
+            signal.setitimer(signal.ITIMER_REAL, 0.001)
+            threading.Event().wait(DEADLINE_S)
+        except Exception as exc:
+            return type(exc).__name__
+
+    jobs = [app.task(name="threaded")(alarm).enqueue(), app.task(name="isolated", isolate=True)(alarm).enqueue()]
+    assert [job.result() for job in jobs] == ["ValueError", "ZeroDivisionError"]
+
+
+@row("A long task that saves its position and enqueues itself")
+@row("`worker_shutting_down`")
+def test_job_sees_a_shutdown_and_continues_from_its_checkpoint(calls):
+    app = Redrive(worker=WorkerSettings(drain_s="3h"))
+
+    @app.task(max_attempts=1)
+    def export(ctx: Context):
+        calls.append(ctx.saved)
+        until(lambda: ctx.saved or ctx.stopping)
+        ctx.checkpoint(1)
+
+    async def deploy():
+        async with running_worker(app):
+            await until_async(lambda: calls)
+
+    with Sandbox(app) as box:
+        export.enqueue()
+        asyncio.run(deploy())
+        box.drain()
+    assert calls == [None, 1]
+
+
+@row("A negative `countdown`")
+def test_past_time_is_accepted_but_a_negative_delay_is_not(app, box, record, calls):
+    with pytest.raises(InvalidInput):
+        record.using(delay=-5).enqueue(0)
+    record.using(delay=max(0, -5)).enqueue(1)
+    record.using(at=box.clock.now - timedelta(days=30)).enqueue(2)
+    run_due_jobs(app)
+    assert sorted(calls) == [1, 2]
+
+
+@row("`expires=600`")
+def test_task_that_checks_its_expiry_time_leaves_no_dead_letter(app, box):
+    @app.task
+    def notify(expires: datetime):
+        if box.clock.now > expires:
+            raise NoOp
+
+    job = notify.enqueue(box.clock.now + timedelta(minutes=10))
+    box.clock.advance("11m")
+    box.drain()
+    assert state(app, job) == "no_op"

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 from tests.docs.celery_guide.rows import row, run_due_jobs
 from tests.support.cli_rig import ok
 
 from redrive import Context, Policy, Redrive, Retry
-from redrive.testing import Clock
+from redrive.testing import Clock, Sandbox
 
 pytestmark = pytest.mark.slow
 
@@ -153,3 +154,24 @@ def test_worker_runs_a_schedule_that_was_created_at_run_time(scheduling, calls):
     clock.advance("1h")
     run_due_jobs(app)
     assert calls == ["ran"]
+
+
+def runs_in_march(**timing):
+    """Return a schedule's due times in March 2027, which starts on a Monday."""
+    app = Redrive()
+    app.schedule("report", **timing)(app.task(name="report")(lambda: None))
+    with Sandbox(app, clock=Clock(datetime(2027, 3, 1, tzinfo=UTC))):
+        times = [datetime.fromtimestamp(at / 1e6, UTC) for at in app.schedules.next("report", 31)]
+    return [(at.day, at.hour) for at in times if (at.year, at.month) == (2027, 3)]
+
+
+@row('`crontab(day_of_month="1-7", day_of_week="mon")`')
+def test_first_monday_needs_the_ordinal_syntax():
+    assert runs_in_march(cron="0 9 * * MON#1") == [(1, 9)]
+    assert len(runs_in_march(cron="0 9 1-7 * MON")) == 11
+
+
+@row("`timezone`, Django's `TIME_ZONE`")
+def test_schedule_uses_utc_unless_it_names_a_zone():
+    assert runs_in_march(cron="0 9 1 * *") == [(1, 9)]
+    assert runs_in_march(cron="0 9 1 * *", timezone="Europe/Berlin") == [(1, 8)]
