@@ -26,4 +26,4 @@ def test_first_task_and_testing_guide_examples_run(tmp_path: Path) -> None:
     assert "delivered" in call("delivery", "list", cwd=tmp_path, REDRIVE_APP="shop:app").out
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_shop.py"]
     pytest_run = subprocess.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)
-    assert "6 passed" in pytest_run.stdout, pytest_run.stdout + pytest_run.stderr
+    assert "7 passed" in pytest_run.stdout, pytest_run.stdout + pytest_run.stderr
