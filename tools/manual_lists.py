@@ -49,6 +49,7 @@ AUDIT_DETAILS = {
     "delivery.arguments_viewed": "`jobs` | The IDs of the jobs whose arguments were listed",
     "delivery.cancel_requested delivery.cancelled delivery.held delivery.released": "Delivery ID | Old and new state",
     "delivery.metadata_viewed delivery.payload_viewed delivery.result_viewed": "Delivery ID |",
+    "delivery.payloads_searched": "`deliveries` | The searched tenant, and the IDs of the matches",
     "destination.add destination.change": "Destination ID | Changed settings, without URL paths or header values",
     "destination.disable destination.enable": "Destination ID | Old and new state",
     "destination.remove": "Destination ID | Old and new name",

@@ -26,6 +26,8 @@ from redrive.webhooks.saving import new_destination_id
 
 HANDLERS: Final = ("bill", "mail", *(f"job-{number:02}" for number in range(48)))
 INCIDENT_US: Final = 3 * HOUR
+FIRST_ORDER: Final = 70_000_000
+"""A delivery's ``order_id`` is this number plus its key."""
 SLICES: Final = 12
 """The incident is inserted in this many periods, so that successes and failures are interleaved."""
 DESTINATIONS: Final = """
@@ -62,7 +64,7 @@ INSERTS: Final = (
                                   content_type, payload)
     SELECT g.n, t.policy_version, g.at + t.deadline_at - t.first_due_at, g.at, g.at, t.max_attempts, t.envelope_version,
            substr(sha256(int8send(g.n)), 1, 16), t.payload_hash, f.handler, f.tenant, f.destination, g.n::text,
-           t.content_type, t.payload
+           t.content_type, convert_to('{{"order_id":' || {FIRST_ORDER} + g.n || ',"to":"ada@example.com"}}', 'UTF8')
     FROM {ROWS}, bench_template t ORDER BY g.n
     """,
     f"""

@@ -15,7 +15,7 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/", "/?since=24h", "/?since=7d", "/deliveries", "/deliveries?state=dead", "/deliveries?state=due"),
         *("/deliveries?state=delivered", "/deliveries?state=cancelled", "/deliveries?category=http_5xx"),
         *("/deliveries?since=1h", "/deliveries?state=dead&doubt=1", "/deliveries?state=dead&category=dns"),
-        *("/deliveries?q=A-7", "/destinations", "/redrives", "/redrives/new", "/workers", "/sweeps", "/audit"),
+        *("/destinations", "/redrives", "/redrives/new", "/workers", "/sweeps", "/audit"),
         *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
         "/deliveries?state=dead&location=shop/billing.py",
         *("/handlers", "/handlers?since=7d", "/handlers/bill", "/handlers/bill?since=7d"),

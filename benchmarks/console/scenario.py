@@ -14,6 +14,7 @@ from starlette.testclient import TestClient
 
 from benchmarks.console import fill as console_fill
 from benchmarks.console.pages import pages, search_pages
+from benchmarks.console.text_search import time_searches
 from benchmarks.scenario import Context, Figures, Row, RunFailed, Scenario
 from benchmarks.support import ledger_fill
 from redrive import Redrive
@@ -120,8 +121,21 @@ def time_outage(app: Redrive, timer: PageTimer, destination: str, context: Conte
         timer.preview(f"/bulk/{action}?state=waiting&destination={destination}")
 
 
+def scaled_sizes(context: Context) -> console_fill.Sizes:
+    return console_fill.Sizes(**{name: math.ceil(size * context.scale) for name, size in SIZES.items()})
+
+
+def search(context: Context) -> Figures:
+    sizes = scaled_sizes(context)
+    with context.database() as url, Redrive(url) as app:
+        ledger_fill.prepare(url)
+        console_fill.fill(app, sizes._replace(tenants=max(2, sizes.tenants)))
+        ledger_fill.settle(url)
+        return time_searches(url)
+
+
 def browse(context: Context) -> Figures:
-    sizes = console_fill.Sizes(**{name: math.ceil(size * context.scale) for name, size in SIZES.items()})
+    sizes = scaled_sizes(context)
     with context.database() as url, Redrive(url, recovery={"approve_over": "never"}) as app:
         ledger_fill.prepare(url)
         destination = console_fill.fill(app, sizes)
@@ -143,7 +157,21 @@ TITLES = {
     "preview": "Slowest first response of a bulk preview",
 }
 SCENARIO = Scenario(
-    rows=[Row(group, title, "browse", group, "{:.0f} ms", at_most=300) for group, title in TITLES.items()],
-    workloads={"browse": browse},
+    rows=[
+        *(Row(group, title, "browse", group, "{:.0f} ms", at_most=300) for group, title in TITLES.items()),
+        Row(
+            "search_tenant",
+            "Search for an order number in one tenant, 2 ms away",
+            "search",
+            "tenant",
+            "{:.0f} ms",
+            baseline="search",
+            baseline_title="The tenant's list",
+            baseline_figure="list",
+            at_most=2,
+        ),
+        Row("search_slowest", "Slowest page of a search, 2 ms away", "search", "slowest", "{:.0f} ms", at_most=2000),
+    ],
+    workloads={"browse": browse, "search": search},
     runs=1,
 )

@@ -141,6 +141,8 @@ class Redrive(
         public_url: The console's URL, such as ``https://ops.example.com/redrive``, to which alerts link.
         proxy: HTTP CONNECT proxy for webhooks and alerts: a URL, which may have credentials, or ``env:NAME``.
         proxy_by_name: Send proxies the host's name instead of its checked address. They must block private addresses.
+        log_url: URL template that links attempts in the console to your logs, such as
+            ``https://logs.example.com/?q={delivery_id}``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -189,6 +191,7 @@ class Redrive(
         public_url: str | None = None,
         proxy: str | None = None,
         proxy_by_name: bool = False,
+        log_url: str | None = None,
     ) -> None:
         self._is_ledger_unspecified = ledger is UNSPECIFIED_LEDGER
         self._embedded_workers: set[embedded.EmbeddedWorker] = set()
@@ -211,6 +214,7 @@ class Redrive(
         require_type(alert_error_message, bool, "alert_error_message")
         self.alert_error_message = alert_error_message
         self.public_url = None if public_url is None else setting_parsers.check_public_url(public_url)
+        self.log_url = None if log_url is None else setting_parsers.LOG_URL.read(log_url, "log_url")
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
         self.configured_limits: Mapping[Gate, Limit] | None = (

@@ -62,6 +62,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "alert_error_message": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "proxy": [(f"http://{c}:3128", Proxy(c, 3128)) for c in "abcde"],
     "proxy_by_name": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
+    "log_url": [(f"https://{c}/?q={{delivery_id}}",) * 2 for c in "abcde"],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],

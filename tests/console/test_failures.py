@@ -226,14 +226,3 @@ def test_overview_puts_failing_jobs_above_customers_endpoints(rig: ConsoleRig, k
     rig.desk.register("all", f'[["{handler}", 1], ["webhook", 1]]')
     page = visible(main_of(rig.browser().get("/").text))
     assert page.index(handler) < page.index("crm") < page.index("gone-hooks")
-
-
-def test_key_search_of_many_tenants_runs_in_the_background(rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.console.key_search._MAX_INLINE_DESTINATIONS", 0)
-    monkeypatch.setattr("redrive.console.key_search._BRIEF_WAIT_S", 0)
-    rig.destination("crm")
-    (delivery,) = rig.publish()
-    ops = rig.browser()
-    while "aria-busy" in (page := ops.get("/deliveries?q=E-1").text):
-        pass
-    assert delivery in page

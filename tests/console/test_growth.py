@@ -76,8 +76,8 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
-    monkeypatch.setattr("redrive.console.key_search._SCAN_LIMIT_S", 0)
-    monkeypatch.setattr("redrive.console.key_search._BRIEF_WAIT_S", 60)  # always count the background scan
+    monkeypatch.setattr("redrive.ledger.queries.text_search._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.console.key_search._WAIT_S", 60)  # always count the background lookup
     monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # always count filter suggestions
     ledger_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:
@@ -99,6 +99,7 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
             ledger_fill.settle(database)
             reader = Reader(app, postgres)
             paths = pages(app, target) | {"a redrive": f"/redrives/{redrive}", "as CSV": f"/redrives/{redrive}.csv"}
+            paths["a text search"] = "/deliveries?q=A-7"
             costs.append({page: reader.at(path) for page, path in paths.items()})
         ledger_fill.doubt(database, ledger_fill.fill(database, DEAD, "webhook", destination=target))
         before = reader.at(IN_DOUBT)[1]

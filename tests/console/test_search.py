@@ -123,7 +123,7 @@ def test_every_filter_parameter_is_a_key_and_a_chip(rig: ConsoleRig, ops: TestCl
         ('"mail"', {"q": "mail"}),
         ("Event-Type:a.b doubt:YES destination:-", {"event": "a.b", "doubt": "1", "destination": "-"}),
         ('since:2026-08-21 until:"2026-08-22 03:10"', {"since": "2026-08-21", "until": "2026-08-22 03:10"}),
-        ('handler:bill "order:17"', {"handler": "bill", "key": "order:17", "tenant": "acme"}),
+        ('handler:bill "order:17"', {"handler": "bill", "q": "order:17"}),
     ],
 )
 def test_words_and_spellings_become_canonical_parameters(ops: TestClient, text: str, params: dict[str, str]) -> None:

@@ -39,6 +39,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "portal_url": "/portal",
     "event_id": "E",
     "key": "K",
+    "text": "4711",
 }
 """What a route is given where it needs something. A new one may need a new name here."""
 

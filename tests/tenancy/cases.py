@@ -110,6 +110,7 @@ def cases(world, tenant):
         "insight.statistics": [{}, {"window_us": 600_000_000}],
         "limits.list": whole_ledger,
         "operations.search": searches(DeliveryFilter),
+        "operations.find": [{"text": "e", **call} for call in searches(DeliveryFilter)],
         "operations.show": delivery(),
         "operations.find_by_key": [
             *calls_with("text", tenant.event, tenant.event_key),

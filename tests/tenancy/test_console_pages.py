@@ -37,6 +37,7 @@ def parameters(other_tenant):
         {"delivery": other_tenant.waiting},
         {"redrive": other_tenant.running},
         {"q": other_tenant.event},
+        {"q": "e"},
         {"owner": other_tenant.name, "name": other_tenant.schedule},
         {"name": other_tenant.schedule},
         {"kind": "tenant", "name": other_tenant.name},

@@ -86,7 +86,7 @@ def print_pages(session: CliSession, pages: Iterator[Any], show: Any, nothing: C
             has_items = True
     if not has_items:
         session.out.note(nothing())
-    elif cursor is not None:
+    if cursor is not None:
         session.out.note(f"for more results, pass --after {cursor}, or --all")
 
 

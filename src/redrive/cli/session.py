@@ -174,7 +174,7 @@ class CliSession:
             app.mechanism = settings.mechanism
         elif app.mechanism != settings.mechanism:
             self._settings = settings.with_value("mechanism", app.mechanism, f"app {settings.app}")
-        for name in ("alerts", "alert_error_message", "public_url"):
+        for name in ("alerts", "alert_error_message", "public_url", "log_url"):
             if settings.is_set(name):
                 setattr(app, name, getattr(settings, name))
             elif value := getattr(app, name):

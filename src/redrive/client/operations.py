@@ -28,6 +28,7 @@ from redrive.ledger.records import (
     DeliveryView,
     ErrorGroup,
     PauseView,
+    SearchPage,
     StatusView,
     format_iso,
 )
@@ -121,6 +122,23 @@ class RemoteOperations(RemoteService):
             "/deliveries", after=after, limit=limit, **delivery_query(delivery_filter)
         )
         return Page([decode_record(DeliveryView, item) for item in page["items"]], page["next"])
+
+    def find(
+        self,
+        text: str,
+        filters: DeliveryFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE_SIZE,
+        keys_only: bool = False,
+        actor: str | None = None,
+    ) -> SearchPage:
+        """Search keys, arguments and payloads. Pass ``next`` as ``after`` until it is None."""
+        delivery_filter = filters or DeliveryFilter()
+        if delivery_filter.dispositions is not None and not delivery_filter.dispositions:
+            return SearchPage((), None, None, False)
+        body = {"text": text, "after": after, "limit": limit, "keys_only": keys_only, **delivery_query(delivery_filter)}
+        return decode_record(SearchPage, self._http.acting_as(actor).post("/deliveries/search", body, repeat=True))
 
     def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
         """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""

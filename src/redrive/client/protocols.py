@@ -47,6 +47,7 @@ if TYPE_CHECKING:
         DeliveryView,
         ErrorGroup,
         PauseView,
+        SearchPage,
         StatusView,
         TimelineEntry,
     )
@@ -132,6 +133,15 @@ class OperationsProtocol(Protocol):
     def search(
         self, filters: DeliveryFilter | None = ..., *, after: str | None = ..., limit: int = ...
     ) -> Page[DeliveryView]: ...
+    def find(
+        self,
+        text: str,
+        filters: DeliveryFilter | None = ...,
+        *,
+        after: str | None = ...,
+        limit: int = ...,
+        actor: str | None = ...,
+    ) -> SearchPage: ...
     def show(self, delivery_id: str) -> DeliveryView: ...
     def attempts(self, delivery_id: str) -> Sequence[AttemptView]: ...
     def timeline(self, delivery_id: str) -> Sequence[TimelineEntry]: ...

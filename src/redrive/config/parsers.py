@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from redrive._compat import lazy_names
 from redrive.config.alert_target import parse_alert_target
 from redrive.config.limits import format_table
+from redrive.config.log_url import check_log_url
 from redrive.config.portal import parse_portal_options
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
@@ -299,6 +300,7 @@ PORTAL_OPTIONS: Final = ValueType(
     display=lambda options: options and ", ".join(map("=".join, options.items())),
     is_table=True,
 )
+LOG_URL: Final = ValueType(check_log_url, "URL")
 PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True

@@ -400,6 +400,11 @@ class Settings:
         types.BOOLEAN,
         "Send proxies the host's name instead of its checked address. They must then block private addresses.",
     )
+    log_url: str | None = setting(
+        None,
+        types.LOG_URL,
+        "URL template that links attempts in the console to your logs, such as ``https://logs.example/?q={delivery_id}``.",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""

@@ -1,4 +1,4 @@
-"""Jobs' arguments in lists. They are payload data, so an operator must turn them on, and each page is audited."""
+"""Jobs' arguments on pages. They are payload data, so an operator must turn them on, and each page is audited."""
 
 from __future__ import annotations
 
@@ -28,12 +28,16 @@ class ListedArguments(NamedTuple):
     has_failed: bool = False
 
 
+def is_background_request(visit: UserContext) -> bool:
+    """Return whether the browser made the request on its own."""
+    return any(name in visit.request.headers for name in _BACKGROUND_HEADERS)
+
+
 def load_arguments(visit: UserContext, job_ids: Sequence[str]) -> ListedArguments:
     """Read the listed jobs' arguments, if the user may see them and has turned them on."""
     if not job_ids or not visit.has_role(Role.OPERATOR):
         return ListedArguments({}, is_offered=False)
-    request = visit.request
-    if not request.cookies.get(_COOKIE) or any(name in request.headers for name in _BACKGROUND_HEADERS):
+    if not visit.request.cookies.get(_COOKIE) or is_background_request(visit):
         return ListedArguments({})
     try:
         return ListedArguments(visit.app.operations.arguments(job_ids, actor=visit.actor), is_on=True)

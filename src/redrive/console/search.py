@@ -177,8 +177,12 @@ class Search:
             return visit.redirect(f"/{ID_PAGES[object_id[:3]]}/{object_id}")
         params, words = self.params(visit), list[str]()
         term_by_param: dict[str, Term] = {}
+        names_tenant = any((term.key or "").lower() == "tenant" for term in terms)
         for term in terms:
-            key = self._key_of(visit, term)
+            # Within a tenant, a number is text such as an order number, even if it is also another tenant's name.
+            is_number = term.key is None and term.value.isdecimal()
+            is_text = is_number and self.is_known_text is not None and (names_tenant or "tenant" in params)
+            key = None if is_text else self._key_of(visit, term)
             if key is None:
                 words.append(term.source if term.key else term.value)
                 continue
@@ -214,7 +218,8 @@ class Search:
         if not term.is_quoted:
             name, _, value = term.value.partition("=")
             if value and (key := find_key(name, self.keys)):
-                raise term.error("filters use a colon", f"did you mean {key.name}:{value}?")
+                quoting = f' To search for an argument, type "{term.value}" in quotes' if self.is_known_text else ""
+                raise term.error("filters use a colon", f"did you mean {key.name}:{value}?{quoting}")
             if object_id := _pasted_id(term):
                 if key := find_key({"dst": "destination", "rdr": "redrive"}.get(object_id[:3], ""), self.keys):
                     return key

@@ -17,7 +17,7 @@ def summarize_arguments(prefix: bytes) -> str:
     """Format the start of a JSON payload as ``order=7, to="ada"``, with credentials masked. The result may be empty."""
     text = prefix.decode("utf-8", "ignore")
     try:
-        arguments = [_format_argument(name, value) for name, value in _split_arguments(json.loads(text))]
+        arguments = [_format_argument(name, value) for name, value in split_arguments(json.loads(text))]
     except (ValueError, RecursionError):  # the payload is longer than the prefix
         return _shorten(redact_credentials(text) + "…", MAX_LENGTH)
     if len(arguments) > 1:
@@ -25,13 +25,18 @@ def summarize_arguments(prefix: bytes) -> str:
     return _shorten(", ".join(arguments), MAX_LENGTH)
 
 
-def _split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
+def split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
     """Return (name, value) pairs. A positional argument has no name."""
     match payload:
         case {"task": str(), "args": list(args), "kwargs": dict(kwargs)}:  # a Django task
             return [*((None, value) for value in args), *kwargs.items()]
         case dict():
-            return list(payload.items())
+            named, positional = dict(payload), []
+            if isinstance(named.get("*"), list):  # a typed task's *args
+                positional = named.pop("*")
+            if isinstance(named.get("**"), list):  # its type tags
+                del named["**"]
+            return [*((None, value) for value in positional), *named.items()]
     return [] if payload is None else [(None, payload)]
 
 

@@ -90,6 +90,8 @@ class ExplanationInput:
     """The reasons that an unfinished delivery is in its state, most important first."""
     recovery_option: RecoveryOption = RecoveryOption.NONE
     """The option with which ``recover`` includes a dead letter."""
+    omits_error: bool = False
+    """Whether to leave out the last attempt's error, because the caller states it separately."""
 
     @property
     def last(self) -> AttemptView | None:
@@ -186,6 +188,8 @@ def _last_attempt_text(details: ExplanationInput) -> str:
     last_attempt = details.last
     if last_attempt is None:
         return ""
+    if details.omits_error:
+        return request_count(details.view)
     if last_attempt.category == Category.SHUTDOWN:
         if "snoozed" in last_attempt.flags:
             return f"{request_count(details.view)}, the last stopped at a checkpoint when its worker shut down"
@@ -270,7 +274,7 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
     if main_reason.code in ("retry", "not_due"):
         next_attempt, due_time = f"Attempt {view.attempt + 1} of {view.max_attempts}", format_utc(view.available_at)
         summary = f"{next_attempt} is scheduled for {due_time}"
-        if last_attempt is not None:
+        if last_attempt is not None and not details.omits_error:
             summary = (
                 f"{next_attempt} starts at {due_time}, "
                 f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status, view.handler)}"
@@ -322,6 +326,8 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
         state += f"; a 410 Gone response disabled destination {details.target}"
     if view.effect == EffectVerdict.APPLIED:
         cause_text = f"although {details.target} processed it" if view.destination else "although it took effect"
+    elif details.omits_error and view.ambiguity != Ambiguity.NO_RESPONSE:
+        cause_text = f"after {plural(view.attempt, 'attempt')}"
     elif cause == IMPORTED and last_attempt is not None and last_attempt.error:
         since, cause_text = last_attempt.ended_at, f"because {view.scope or 'its consumer'} raised {last_attempt.error}"
     elif last_attempt is not None and last_attempt.error and view.ambiguity != Ambiguity.NO_RESPONSE:

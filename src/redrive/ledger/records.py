@@ -153,6 +153,20 @@ class DeliveryView(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class SearchPage(Record):
+    """The matches in one part of a text search. Only ``next`` shows whether the search is complete."""
+
+    items: tuple[DeliveryView, ...]
+    """The matches, newest first. The list can be empty although older deliveries match."""
+    next: str | None
+    """The cursor to pass as ``after`` to continue, or None if the search is complete."""
+    reached_at: int | None
+    """Acceptance time of the oldest delivery that was searched, or None if the search is complete."""
+    payloads_searched: bool
+    """Whether payloads were searched as well as keys."""
+
+
+@dataclass(frozen=True, slots=True)
 class AttemptView(Record):
     """A completed attempt. Timestamps are in microseconds UTC.
 

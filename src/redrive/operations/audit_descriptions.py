@@ -36,6 +36,7 @@ _TEMPLATES: Final = {
     "tenant.redacted": "redacted entries of the {}",
     "secrets.rekeyed": "encrypted the stored secrets with the current key",
     "token.sessions_revoked": "revoked the sign-in links and sessions of {}",
+    "delivery.payloads_searched": "searched the payloads of {}",
     "delivery.arguments_viewed": "viewed the arguments of {}",
     "delivery.payload_viewed": "viewed the payload of {}",
     "delivery.result_viewed": "viewed the result of {}",

@@ -31,6 +31,7 @@ from redrive.ledger.records import (
     DeadLetterView,
     DeliveryView,
     ErrorGroup,
+    SearchPage,
     StatusView,
     TimelineEntry,
 )
@@ -97,6 +98,36 @@ class Operations:
             )
 
         return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def find(
+        self,
+        text: str,
+        filters: DeliveryFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE_SIZE,
+        keys_only: bool = False,
+        actor: str | None = None,
+    ) -> SearchPage:
+        """Search keys, arguments and payloads, newest first, for up to about half a second.
+
+        Continue until ``next`` is None, even after an empty page.
+
+        Args:
+            text: Words that must all match, ignoring case. ``4711`` matches part of a key or value, and
+                ``order_id=4711`` matches a whole value.
+            filters: The deliveries to search. A tenant or a time range shortens the search.
+            after: ``next`` of the previous page.
+            limit: Page size, from 1 to 1,000.
+            keys_only: Do not search payloads.
+            actor: User who will see the result. A viewer searches only keys. Each search of payloads by an ``actor``
+                is recorded in the audit log.
+        """
+        from redrive.operations.text_search import find_deliveries
+
+        limit = _check_page_size(limit)
+        return find_deliveries(self._ledger, text, filters or DeliveryFilter(), after, limit, keys_only, actor)
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}", "show_delivery"))
     def show(self, delivery_id: str, *, actor: str = "library") -> DeliveryView:

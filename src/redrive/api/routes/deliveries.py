@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
@@ -14,7 +14,7 @@ from redrive.api.route import service_route
 from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common_filters
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.filters import DeliveryFilter
-from redrive.ledger.records import DeliveryView
+from redrive.ledger.records import DeliveryView, SearchPage
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 
@@ -42,6 +42,31 @@ def list_deliveries(caller: Caller, given: DeliveryQuery) -> PageResponse[Delive
         filters, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
     )
     return PageResponse(page.items, operations.cursor(page.next))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TextSearchRequest(DeliveryQuery):
+    """Text to find in the deliveries that match the filters."""
+
+    text: Annotated[
+        str, field_doc("Words that must all match: part of a key or value, such as `4711`, or `order_id=4711`.")
+    ]
+    keys_only: Annotated[bool, field_doc("Do not search payloads.")] = False
+
+
+def search_deliveries(caller: Caller, given: TextSearchRequest) -> SearchPage:
+    """Search keys, arguments and payloads, newest first.
+
+    A request searches for up to about half a second. Continue until `next` is null, even after an empty page.
+    A viewer searches only keys. Each search of payloads is recorded in the audit log.
+    """
+    filters = DeliveryFilter(**common_filters(caller, given), dispositions=given.state or None, held=given.held)
+    operations = caller.app.operations
+    after = operations.decode_cursor(given.after)
+    page = operations.find(
+        given.text, filters, after=after, limit=given.limit, keys_only=given.keys_only, actor=caller.actor
+    )
+    return replace(page, next=operations.cursor(page.next))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +112,7 @@ def release_delivery(caller: Caller, given: HoldRequest) -> DeliveryView:
 
 ROUTES: Final = (
     service_route("GET", "/deliveries", list_deliveries, Operations.search),
+    service_route("POST", "/deliveries/search", search_deliveries, Operations.find),
     service_route("GET", "/deliveries/{delivery}/payload", show_payload, Operations.payload),
     service_route("POST", "/deliveries/{delivery}/hold", hold_delivery, Pausing.hold),
     service_route("POST", "/deliveries/{delivery}/release", release_delivery, Pausing.release),

@@ -26,7 +26,7 @@ from redrive.cli.filters import (
     print_pages,
     with_destination_name,
 )
-from redrive.cli.output import escape_controls, format_ago, format_time, format_utc, verbatim
+from redrive.cli.output import OutputMode, escape_controls, format_ago, format_time, format_utc, verbatim
 from redrive.cli.pending_replays import warn_of_pending_replays
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
@@ -74,6 +74,14 @@ def list_(
     limit: Limit = 50,
     every: All = False,
     arguments: Arguments = False,
+    search: Annotated[
+        str | None,
+        typer.Option(
+            "--search",
+            help="Find text in keys, arguments and payloads, such as 4711 or order_id=4711; the search is audited",
+            metavar="TEXT",
+        ),
+    ] = None,
 ) -> int | None:
     """List deliveries, newest first. Use --all -o jsonl to stream all of them.
 
@@ -83,20 +91,42 @@ def list_(
     operations = session.operations
     filters = delivery_filter(session, options)
     names, active_pauses = operations.destination_names(), operations.pausing.active_pauses()
-    result_pages = iter_pages(
-        lambda cursor, count: operations.search(filters, after=cursor, limit=count), after, limit, every=every
-    )
-    if not session.out.is_table:
-        pagination: dict[str, Any] = {"next": None}
+    pagination: dict[str, Any] = {"next": None}
+
+    def read_page(cursor: str | None, count: int) -> object:
+        if search is None:
+            return operations.search(filters, after=cursor, limit=count)
+        page = operations.find(search, filters, after=cursor, limit=count, actor=session.actor)
+        pagination.update({name: value for name, value in page.as_dict().items() if name != "items"})
+        return page
+
+    def describe_empty() -> str:
+        return "no matches so far" if pagination["next"] else empty_result_message(session, "delivery", filters)
+
+    result_pages = iter_pages(read_page, after, limit, every=every)
+    if session.out.is_table:
+        print_pages(
+            session,
+            result_pages,
+            lambda items: _print_table(session, items, names, active_pauses, arguments),
+            describe_empty,
+        )
+    else:
         session.out.records(_with_paused(iter_json_items(result_pages, names, pagination), active_pauses), pagination)
-        return 0
-    print_pages(
-        session,
-        result_pages,
-        lambda items: _print_table(session, items, names, active_pauses, arguments),
-        lambda: empty_result_message(session, "delivery", filters),
-    )
+    if search is not None:
+        _report_coverage(session, pagination)
     return 0
+
+
+def _report_coverage(session: CliSession, pagination: Mapping[str, Any]) -> None:
+    """Print how far a search got, unless the JSON output already has that."""
+    if session.out.mode is OutputMode.JSON:
+        return
+    if reached_at := pagination["reached_at"]:
+        hint = "" if session.out.is_table else f": pass --after {pagination['next']}, or --all"
+        session.out.print_stderr(f"searched back to {reached_at}; older deliveries may also match{hint}")
+    if not pagination["payloads_searched"]:
+        session.out.print_stderr("only keys were searched; searching payloads requires the operator role")
 
 
 def _with_paused(items: Iterable[dict[str, Any]], active_pauses: ActivePauses) -> Iterator[dict[str, Any]]:

@@ -7,28 +7,29 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters
-from redrive.console.arguments import load_arguments
+from redrive.console.arguments import is_background_request, load_arguments
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
-from redrive.console.key_search import is_known_key, other_tenants_with_key, search_key
+from redrive.console.key_search import is_known_key, look_up_key, look_up_key_briefly, other_tenants_with_key
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import WEBHOOK, executor_of
 from redrive.domain.identity import is_id
-from redrive.domain.typed_keys import stored_text
+from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.domain.values import check_reason
-from redrive.errors import Conflict, InvalidInput, RedriveError
+from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.insight.explanation import last_result, request_count
-from redrive.ledger.queries.filters import DeliveryFilter
-from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView
+from redrive.ledger.queries.filters import DeliveryFilter, intersect_ranges
+from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView, SearchPage
 
 STATES: Final = {
     "all": "All",
@@ -82,7 +83,7 @@ SEARCH: Final = Search(
         *filter_keys(DeliveryFilter),
     ),
     example="handler:mail error:KeyError since:3h",
-    text_help="a handler, tenant, destination, idempotency key, event ID or event type",
+    text_help="a handler, tenant, destination or event type, part of a key or payload, or an argument: order_id=4711",
     extra_params=("state",),
     infers_keys=True,
     is_known_text=is_known_key,
@@ -141,9 +142,13 @@ class TextSearchResult(NamedTuple):
     alike: list[tuple[str, str]]
     """Destinations with the searched name, as (display name, URL)."""
     elsewhere: int
-    """Number of matches in other tabs, if the current tab has none."""
+    """Number of an event's deliveries in other tabs, if the current tab has none."""
     next: str | None = None
     """The cursor from which to continue, if older deliveries were not searched."""
+    scan: SearchPage | None = None
+    """The scan of keys and payloads, if the text needed one."""
+    exact: Sequence[DeliveryListRow] | None = ()
+    """Deliveries whose whole key is the text, and which the first page does not list. None if not yet known."""
 
 
 @SEARCH.handles
@@ -161,6 +166,7 @@ def search(visit: UserContext) -> Response:
     has_more_to_hold = visit.param("more") is not None  # the previous bulk hold reached its limit
     if (time_range := filters.time_range_params(visit)) is not None:
         return visit.redirect("/deliveries", q=search_text, state=visit.param("state"), **{**query, **time_range})
+    text_result = TextSearchResult([], [], 0)
     if search_text is None:
         rows, next_cursor = (
             _list_dead_letters(visit, after) if state == "dead" else _list_deliveries(visit, state, after)
@@ -170,10 +176,13 @@ def search(visit: UserContext) -> Response:
         search_result = _text_search(visit, search_text, state, after)
         if isinstance(search_result, Response):
             return search_result
-        rows, destination_matches, other_tab_count, next_cursor = search_result
+        text_result = search_result
+        rows, destination_matches, other_tab_count, next_cursor = text_result[:4]
         counts, query["q"] = {}, search_text
         if other_tab_count:
             relaxed_filters = [FilterSuggestion("state", "", "all", query, Count(other_tab_count))]
+        elif text_result.scan and state != "all" and not rows:
+            relaxed_filters = [FilterSuggestion("state", "", "all", query, None)]
     return visit.page(
         "deliveries.html",
         "deliveries",
@@ -191,6 +200,8 @@ def search(visit: UserContext) -> Response:
         dead=counts.get("dead", NONE),
         timed=bool({"since", "until"} & query.keys()),
         query=query,
+        scan=text_result.scan,
+        exact=text_result.exact,
         q=search_text,
         other_tenants=other_tenants_with_key(visit, search_text) if search_text else (),
         held=[row.id for row in rows if row.hold == "operator"],
@@ -243,22 +254,44 @@ def _text_search(visit: UserContext, search_text: str, state: str, after: str | 
     may_be_event_type = not destination_matches and after is None and _EVENT_TYPE.fullmatch(search_text)
     if may_be_event_type and _has_recent_events(visit, search_text):
         return _redirect_to_event_type(visit, search_text)
-    page = search_key(visit, search_text, after)
-    if page is None:
-        return visit.page("key-search.html", "deliveries", "Deliveries", state="searching", q=search_text)
-    key_matches, query = page.items, filters.filter_params(visit)
-    if may_be_event_type and not (key_matches or page.next or other_tenants_with_key(visit, search_text)):
+    if "redrive-refresh" in visit.request.headers:  # it updates only the clock and banners
+        return TextSearchResult([], destination_matches, 0)
+    if search_text.lower().startswith("evt_") and is_id(search_text.lower()):
+        deliveries = look_up_key(visit, search_text)
+        rows = [_delivery_row(visit, delivery) for delivery in deliveries if _in_tab(visit, delivery, state)]
+        return TextSearchResult(rows, destination_matches, 0 if rows else len(deliveries))
+    page = _scan(visit, search_text, state, after)
+    if may_be_event_type and not (page.items or page.next or _is_key_elsewhere(visit, search_text)):
         return _redirect_to_event_type(visit, search_text)
-    if key_matches and query.keys() - {"tenant"} and not is_id(search_text.lower()):
-        # The search by key applies no other filters, so continue as a filtered list.
-        name = "event_id" if all(delivery.event_key for delivery in key_matches) else "key"
-        tenants = {delivery.tenant for delivery in key_matches}
-        if len(tenants) == 1 and (page.next is None or name == "event_id"):
-            query["tenant"] = tenants.pop()  # makes the search indexed
-        return visit.redirect("/deliveries", **{**query, name: stored_text(search_text)}, state=visit.param("state"))
-    rows = [_delivery_row(visit, delivery) for delivery in key_matches if _in_tab(visit, delivery, state)]
-    cursor = visit.app.operations.cursor(page.next)
-    return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches), cursor)
+    rows = [_delivery_row(visit, delivery) for delivery in page.items]
+    key_matches = look_up_key_briefly(visit, search_text) if page.next and after is None else ()
+    listed_ids = {row.id for row in rows}
+    exact = (
+        None
+        if key_matches is None
+        else [_delivery_row(visit, view) for view in key_matches if view.id not in listed_ids]
+    )
+    return TextSearchResult(rows, destination_matches, 0, visit.app.operations.cursor(page.next), page, exact)
+
+
+def _is_key_elsewhere(visit: UserContext, text: str) -> bool:
+    """Return whether the text is the key of a delivery that the tab, the filters or the current tenant exclude."""
+    return bool(look_up_key(visit, text) or other_tenants_with_key(visit, text))
+
+
+def _scan(visit: UserContext, text: str, state: str, after: str | None) -> SearchPage:
+    """Search within the page's tab and filters. A search that cannot or must not be audited covers only keys."""
+    scope = _delivery_filter(visit, state)
+    if state == "dead":  # on this tab, the time range refers to dead-lettering
+        since, until = intersect_ranges((scope.since, scope.until), (scope.dead_since, scope.dead_until))
+        scope = replace(
+            scope, dispositions=[Disposition.DEAD], since=None, until=None, dead_since=since, dead_until=until
+        )
+    find = partial(visit.app.operations.find, text, scope, after=after, limit=_PAGE, actor=visit.actor)
+    try:
+        return find(keys_only=is_background_request(visit))
+    except LedgerReadOnly:
+        return find(keys_only=True)
 
 
 def _has_recent_events(visit: UserContext, event_type: str) -> bool:
@@ -322,6 +355,8 @@ def _find_destinations(visit: UserContext, name: str, state: str | None) -> list
     The URL is the destination's page, or its delivery list if a state tab is selected or other filters are set.
     """
     matches = {dst_id: tenant for dst_id, (tenant, dst_name) in visit.destinations.items() if dst_name == name}
+    if visit.tenant is not None:  # a name that another tenant chose must not capture this tenant's search
+        matches = {dst_id: tenant for dst_id, tenant in matches.items() if tenant in (visit.tenant, NO_OWNER)}
     links, query = [], filters.filter_params(visit)
     matches = {dst_id: tenant for dst_id, tenant in matches.items() if tenant == visit.tenant} or matches
     for destination_id, tenant in list(matches.items())[: _MAX_NAMESAKES + 1]:

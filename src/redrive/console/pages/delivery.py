@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from itertools import groupby
 from typing import Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
+from redrive.config.log_url import format_log_url
+from redrive.console.arguments import load_arguments
 from redrive.console.formatting import (
     AMBIGUITIES,
     Badge,
@@ -22,15 +26,18 @@ from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import can_access
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
+from redrive.domain.handlers import is_http_job, runs_user_code
+from redrive.domain.outcome import Category
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
 from redrive.insight.blockers import describe_ordering
-from redrive.insight.explanation import Explanation, request_count
+from redrive.insight.explanation import Explanation, describe, describe_failure, load, request_count
 from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
 from redrive.insight.why import StatusExplanation
 from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
+from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
@@ -78,9 +85,11 @@ class TimelineItem(NamedTuple):
     """A timeline row, with the details that the user can expand below it."""
 
     row: TimelineRow
-    collapsed: Sequence[TimelineRow] = ()
+    collapsed: Sequence[TimelineItem] = ()
     """The rows of the identical attempts that ``row`` summarizes."""
     stack: Stack = ()
+    fence: int | None = None
+    """The fencing token of the attempt that starts at this row."""
 
 
 def show(visit: UserContext) -> Response:
@@ -90,7 +99,9 @@ def show(visit: UserContext) -> Response:
     visit.select_tenant(view.tenant)
     attempts, entries = operations.attempts(view.id), operations.timeline(view.id, actor=visit.actor)
     policy = operations.policy(view.id)
-    explanation = visit.app.insight.explain(view.id, actor=visit.actor)
+    failure = _current_failure(view, attempts)
+    explanation = _explain(visit, view, omits_error=failure is not None)
+    log_urls = _log_urls(visit, view, attempts)
     repeats = visit.count_duplicates(view.destination, view.first_queued_at)
     badges = _badges(view, attempts, entries)
     ordering, blocker = visit.app.ledger.read_sync(lambda tx: describe_ordering(tx, view.id))
@@ -126,7 +137,63 @@ def show(visit: UserContext) -> Response:
         absent=ABSENT,
         repeats=repeats,
         items=list(_timeline_items(view, entries, attempts, visit.now)),
+        failure=failure,
+        failure_text=failure and describe_failure(failure.category, failure.status, view.handler),
+        same_error=_same_error,
+        log_urls=log_urls,
+        arguments=load_arguments(visit, [view.id] if runs_user_code(view.handler) else []),
     )
+
+
+def _current_failure(view: DeliveryView, attempts: Sequence[AttemptView]) -> AttemptView | None:
+    """Return a job's last attempt if it raised an exception or got an error response. The page states that once."""
+    if not attempts or not (runs_user_code(view.handler) or is_http_job(view.handler)):
+        return None
+    last = attempts[-1]
+    has_failed = last.outcome not in ("delivered", "no_op") and last.category != Category.SHUTDOWN
+    return last if has_failed and last.fence and (last.error or last.status) else None
+
+
+def _explain(visit: UserContext, view: DeliveryView, *, omits_error: bool) -> Explanation:
+    if not omits_error:
+        return visit.app.insight.explain(view.id, actor=visit.actor)
+    now, sees_all, sees_all_types = visit.now, visit.actor.is_unrestricted, visit.event_types is None
+    details = visit.app.ledger.read_sync(
+        lambda tx: load(tx, now, resolve_seq(tx, view.id), sees_all=sees_all, sees_all_types=sees_all_types)
+    )
+    return describe(replace(details, omits_error=True))
+
+
+def _error_texts(attempt: AttemptView) -> tuple[str, str]:
+    """Return the two parts of a timeline entry that describe an attempt's error."""
+    return result_text(attempt.category, attempt.status, attempt.error, attempt.location), quoted_text(attempt)
+
+
+def _same_error(attempt: AttemptView, failure: AttemptView | None) -> bool:
+    return failure is not None and _error_texts(attempt) == _error_texts(failure)
+
+
+def _without_error(entry: TimelineEntry, attempt: AttemptView | None, failure: AttemptView | None) -> TimelineEntry:
+    """Shorten an attempt's entry to its category, if the page already states the same error."""
+    if entry.kind != "attempt" or attempt is None or not _same_error(attempt, failure):
+        return entry
+    result, quotation = _error_texts(attempt)
+    return replace(entry, text=entry.text.removesuffix(quotation).replace(result, attempt.category, 1))
+
+
+def _log_urls(visit: UserContext, view: DeliveryView, attempts: Sequence[AttemptView]) -> dict[int, str]:
+    """Return the URL of each finished or running attempt's logs, by fencing token."""
+    if (template := visit.app.log_url) is None:
+        return {}
+    url = partial(format_log_url, template, delivery_id=view.id, handler=view.handler, tenant=view.tenant)
+    urls = {
+        attempt.fence: url(attempt.started_at, attempt.ended_at, attempt=attempt.number, generation=attempt.generation)
+        for attempt in attempts
+        if attempt.fence
+    }
+    if view.disposition == "leased" and view.started_at is not None:
+        urls[view.fence] = url(view.started_at, visit.now, attempt=view.attempt, generation=view.generation)
+    return urls
 
 
 def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Badge]:
@@ -265,10 +332,17 @@ def _timeline_items(
     """Yield the timeline with identical ``attempts`` collapsed. Each earlier stack is attached to its last attempt."""
     last_ids = {attempt.stack: attempt.id for attempt in attempts}
     stacks = {attempt_id: stack for stack, attempt_id in last_ids.items() if attempt_id != attempts[-1].id}
+    failure, by_id = _current_failure(view, attempts), {attempt.id: attempt for attempt in attempts}
+
+    def item(entry: TimelineEntry, stack: Stack = ()) -> TimelineItem:
+        row = _entry_row(_without_error(entry, by_id.get(entry.facts.get("attempt", "")), failure), now)
+        return TimelineItem(row, stack=stack, fence=entry.facts.get("fence") if row.kind == "open" else None)
+
     dead_lettered_at: int | None = None
     for entry in collapse_attempts(entries, attempts):
         if isinstance(entry, RepeatedAttempts):
-            yield TimelineItem(_entry_row(entry.summary, now), [_entry_row(hidden, now) for hidden in entry.entries])
+            summary = _without_error(entry.summary, entry.attempts[0], failure)
+            yield TimelineItem(_entry_row(summary, now), [item(hidden) for hidden in entry.entries])
             continue
         if dead_lettered_at is not None and entry.at - dead_lettered_at > _MIN_GAP_US:
             idle_time = format_duration(entry.at - dead_lettered_at)
@@ -278,7 +352,7 @@ def _timeline_items(
             generation = entry.facts["generation"]
             yield TimelineItem(TimelineRow("gen", lead=f"Replay {generation}" if generation else "Original delivery"))
         stack = stacks.get(entry.facts["attempt"], ()) if entry.kind == "attempt" else ()
-        yield TimelineItem(_entry_row(entry, now), stack=stack)
+        yield item(entry, stack)
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
         when = format_relative_time(view.available_at, now)

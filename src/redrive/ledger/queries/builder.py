@@ -6,9 +6,9 @@ BY``. PostgreSQL uses a sort order that only one index provides, and lateral sub
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.sql.expression import UnaryExpression
@@ -117,6 +117,64 @@ def bounded_statement(
     find_boundary = _unfinished_boundary if plan.start == "live" and reads_attempts else _scan_boundary
     low = find_boundary(tx, plan, most)
     return _statement(tx, plan if low is None else replace(plan, low=low), limit), low
+
+
+class ScannedDelivery(NamedTuple):
+    """The columns that a text search reads from every delivery."""
+
+    seq: int
+    raw_id: bytes
+    accepted_at: int
+    key: str
+    event_key: str | None = None
+    raw_event_id: bytes | None = None
+
+
+def scan_ranges(
+    tx: Tx, filters: DeliveryFilter, before: int | None, most: int, *, confined: bool
+) -> Iterator[tuple[list[ScannedDelivery], ScannedDelivery | None]]:
+    """Yield the matches in each range of ``most`` deliveries, newest first, and the range's end unless it is the last.
+
+    With ``confined``, every range ends at a delivery of the filters' tenant and event types. Event types have no index,
+    so their ranges have ``most`` matches, however many other deliveries lie between them.
+    """
+    plan = _plan_search(tx, filters, before)
+    if plan is None:
+        return
+    if (
+        filters.tenant is not None
+        and plan.start not in ("tenant", "event")
+        and (confined or _is_small(tx, "tenant", filters))
+    ):
+        plan = replace(plan, start="tenant", deliveries=[*plan.deliveries, *_delivery_clauses(tx, filters, "tenant")])
+    find_boundary = {"live": _unfinished_boundary, "dead": _dead_boundary}.get(plan.start, _scan_boundary)
+    own_columns = ("seq", "delivery_id", "first_queued_at", "key")
+    while True:
+        low = None if confined and filters.event_types is not None else find_boundary(tx, plan, most)
+        query = _statement(tx, plan if low is None else replace(plan, low=low), most)
+        columns = (query.selected_columns[name] for name in (*own_columns, "event_key", "event_id"))
+        rows = [ScannedDelivery(*row) for row in tx.rows(*compile_statement(tx, query.with_only_columns(*columns)))]
+        if len(rows) > most:
+            del rows[most:]
+            end = rows[-1]
+        elif low is None:
+            yield rows, None
+            return
+        elif rows and rows[-1].seq == low:
+            end = rows[-1]
+        else:
+            end_query = sa.select(*(delivery.c[name] for name in own_columns)).where(delivery.c.seq == low)
+            end = ScannedDelivery(*tx.rows(*compile_statement(tx, end_query))[0])
+        yield rows, end
+        plan = replace(plan, high=end.seq)
+
+
+def _dead_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
+    """Return the sequence number of the ``max_rows``-th newest dead letter's delivery, or None if none is older."""
+    seq = dead_letter.c.seq
+    query = sa.select(seq).where(*_within(seq, plan)).order_by(seq.desc())
+    rows = tx.rows(*compile_statement(tx, query.offset(max_rows - 1).limit(2)))
+    return rows[0][0] if len(rows) == 2 else None
 
 
 def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:

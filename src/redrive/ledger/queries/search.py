@@ -113,7 +113,7 @@ def search_deliveries(
     Raises :class:`~redrive.errors.InvalidInput` for an invalid cursor or a limit outside 1 to 1,000.
     """
     prefer_index_scans(tx)
-    statement = delivery_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit), among=among)
+    statement = delivery_statement(tx, filters, parse_delivery_cursor(tx, after), _check_limit(limit), among=among)
     rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
     items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     return Page(items, items[-1].id if len(rows) > limit else None)
@@ -124,7 +124,7 @@ def search_deliveries_bounded(
 ) -> Page[DeliveryView]:
     """Search only the next ``most`` deliveries. ``Page.next`` can be set even if the page is short or empty."""
     prefer_index_scans(tx)
-    statement, low = bounded_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit), most)
+    statement, low = bounded_statement(tx, filters, parse_delivery_cursor(tx, after), _check_limit(limit), most)
     rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
     items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
@@ -247,7 +247,7 @@ def _check_limit(limit: int) -> int:
 # the total volume to a user who is restricted to some tenants.
 
 
-def _parse_delivery_cursor(tx: Tx, after: str | int | None) -> int | None:
+def parse_delivery_cursor(tx: Tx, after: str | int | None) -> int | None:
     """Resolve a delivery cursor to a seq."""
     if after is None or isinstance(after, int):
         return after
@@ -271,7 +271,7 @@ def _parse_dead_cursor(tx: Tx, after: str | int | None) -> int | None:
     if after is None or isinstance(after, int):
         return after
     delivery_id, _, number = after.partition(".")
-    dead, seq = dead_letter.c, _parse_delivery_cursor(tx, delivery_id)
+    dead, seq = dead_letter.c, parse_delivery_cursor(tx, delivery_id)
     if not _is_number(number):
         raise _invalid_cursor()
     query = sa.select(dead.dead_letter).where(dead.seq == seq, dead.generation == int(number))

@@ -56,6 +56,23 @@ CROSS JOIN LATERAL (SELECT d.delivery_id, substr(d.payload, 1, $2::integer) AS p
 SELECT d.delivery_id, substr(d.payload, 1, ?2) FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
 WHERE d.event_seq IS NULL AND d.content_type = 'application/json'
 
+-- name: searched_payloads (postgres)
+-- The content type, size and start of each delivery's payload. A start that exceeds $2 is null, and is not read.
+-- $1 seqs $2 most bytes to return $3 length of the start
+SELECT j.seq, d.content_type, length(d.body),
+       CASE WHEN least(length(d.body), $3::integer) <= $2::integer THEN substr(d.body, 1, $2::integer) END
+FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (
+  SELECT d.content_type,
+         coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq)) AS body
+  FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
+
+-- name: searched_payloads (sqlite)
+SELECT d.seq, d.content_type, coalesce(length(d.payload), length(e.payload)),
+       CASE WHEN min(coalesce(length(d.payload), length(e.payload)), ?3) <= ?2
+            THEN substr(coalesce(d.payload, e.payload), 1, ?2) END
+FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value LEFT JOIN event e ON e.event_seq = d.event_seq
+
 -- name: payload_size
 -- Payload size in bytes. $1 seq
 SELECT length(coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq)))

@@ -1,0 +1,98 @@
+"""The rules by which searched text matches a delivery's key and payload."""
+
+from __future__ import annotations
+
+import json
+import re
+import unicodedata
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from redrive.domain import message
+from redrive.domain.argument_summary import split_arguments
+from redrive.domain.typed_keys import stored_text
+from redrive.errors import InvalidInput
+
+MAX_LENGTH: Final = 2_000
+_WORD: Final = re.compile(r'(?:([\w-]+)=)?(?:"([^"]+)"(?!\S)|(\S+))')
+_INVALID_CHARACTER: Final = re.compile("[\x00\ud800-\udfff]")
+_JSON: Final = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str)
+"""Keeps numbers as they were written."""
+_SCALAR_MEMBER: Final = re.compile(r'"([\w-]++)"\s*+:\s*+(?:"([^"]*+)"|([\w.+-]++))')
+_NO_NAME: Final = ""
+
+
+class SearchWord(NamedTuple):
+    """A bare word, whose ``name`` is empty, or ``name=value``."""
+
+    name: str
+    value: str
+    text: str
+    """The whole word, without quotes."""
+
+
+class SearchText:
+    """Words that must all match, ignoring case. No character is a wildcard.
+
+    A word matches part of the key, or part of any value in the payload. ``name=value`` also matches a member at any
+    depth with that whole value, or a positional argument, whose name is not stored.
+    """
+
+    def __init__(self, text: str) -> None:
+        """Parse a search. Raises :class:`InvalidInput` if it is empty, too long or not valid text."""
+        if not isinstance(text, str) or not text.strip() or len(text) > MAX_LENGTH:
+            raise InvalidInput(f"the search must be text of 1 to {MAX_LENGTH:,} characters", param="text")
+        if _INVALID_CHARACTER.search(text):
+            raise InvalidInput("the search contains an invalid character", param="text", hint="type it again")
+        self.whole_key = stored_text(text.strip())
+        """The stored form of the key that the whole text spells."""
+        pairs = ((name, quoted or bare) for name, quoted, bare in _WORD.findall(_fold(text)))
+        self.words = [SearchWord(name, value, f"{name}={value}" if name else value) for name, value in pairs]
+
+    def missing_from(self, key: str) -> list[SearchWord]:
+        """Return the words that are not part of a key."""
+        key = _fold(key)
+        return [word for word in self.words if word.text not in key]
+
+
+def payload_matches(words: list[SearchWord], content_type: str, payload: bytes) -> bool:
+    """Return whether a payload, which may be truncated, has all the words."""
+    text = payload.decode("utf-8", "replace")
+    if "\\" not in text:  # without escapes, most payloads are ruled out before they are parsed
+        folded = _fold(text)
+        for word in words:
+            if word.value not in folded:
+                return False
+    members = {(name and _fold(name), _fold(value)) for name, value in _members(content_type, text)}
+    values = "\0".join(value for _, value in members)
+    return all(
+        word.text in values or (word.name, word.value) in members or (None, word.value) in members for word in words
+    )
+
+
+def _members(content_type: str, text: str) -> Iterator[tuple[str | None, str]]:
+    """Yield each scalar of a payload with its nearest name, which is None for a positional argument."""
+    try:
+        document = _JSON.decode(text)
+        if content_type == message.CONTENT_TYPE and isinstance(document, dict):
+            if not isinstance(body := document.get("body"), str):  # binary, and stored as Base64
+                return
+            text = body
+            document = _JSON.decode(text)
+    except (ValueError, RecursionError):  # not JSON, or truncated
+        yield _NO_NAME, text
+        yield from ((name, quoted or bare) for name, quoted, bare in _SCALAR_MEMBER.findall(text))
+        return
+    pending: list[tuple[str | None, Any]] = split_arguments(document)
+    while pending:
+        name, value = pending.pop()
+        if isinstance(value, dict):
+            pending += value.items()
+        elif isinstance(value, list):
+            pending += ((name, item) for item in value)
+        else:
+            yield name, value if isinstance(value, str) else json.dumps(value)
+
+
+def _fold(text: str) -> str:
+    return unicodedata.normalize("NFC", text.casefold())
