@@ -39,6 +39,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar
 
+# Hints for a missing ledger. The CLI and Django replace them with their own commands.
+RUN_INIT_HINT = "run: redrive init"
+CREATE_LEDGER_HINT = "create it with: redrive init"
+ADD_LEDGER_HINT = "nothing was changed; choose another file, or run redrive init to add a ledger to this one"
+
 
 class RedriveError(Exception):
     """Base class of all redrive errors. Messages never contain a secret, payload or response body.

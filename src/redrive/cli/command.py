@@ -23,7 +23,7 @@ from typer.core import TyperCommand, TyperGroup
 from redrive.cli.dry_run import DryRun, run_dry
 from redrive.cli.filter_help import COMMON_FILTER_NAMES, HelpAll, only_common_filters
 from redrive.cli.output import Output, OutputMode
-from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.errors import CREATE_LEDGER_HINT, RUN_INIT_HINT, InvalidInput, NotFound, RedriveError
 from redrive.hints import use_hints
 
 if TYPE_CHECKING:
@@ -357,7 +357,7 @@ def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
 
 def offer_other_ledger(hint: str) -> str:
     """Extend a hint to create a ledger with the options that select one, because the user may have meant another."""
-    if hint in ("run: redrive init", "create it with: redrive init"):
+    if hint in (RUN_INIT_HINT, CREATE_LEDGER_HINT):
         return f"select an existing ledger with --app, --ledger or --profile, or {hint}"
     return hint
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
-from redrive.errors import RedriveError
+from redrive.errors import RUN_INIT_HINT, RedriveError
 from redrive.ledger.migrate import FINISH_COMMAND, SchemaMigration, pending_migrations
 from redrive.ledger.tables.retention import RetentionRules
 
@@ -45,7 +45,7 @@ def check_from_error(check: str, error: RedriveError) -> CheckResult:
 def check_schema_version(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResult]:
     """Compare the ledger's schema ``version`` with the migrations in this release."""
     if version == 0:
-        yield failed("schema", "there is no ledger yet", "run: redrive init")
+        yield failed("schema", "there is no ledger yet", RUN_INIT_HINT)
         return
     pending, second_phase = pending_migrations(known, version)
     newest = known[-1].version

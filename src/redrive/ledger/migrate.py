@@ -21,7 +21,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
-from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
+from redrive.errors import RUN_INIT_HINT, Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
 from redrive.ledger import features
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -119,7 +119,7 @@ def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> 
     required_version = max(migration.version for migration in known if not migration.breaking or migration.version == 1)
     if version >= required_version:
         return
-    hint = "run: redrive ledger migrate" if version else "run: redrive init"
+    hint = "run: redrive ledger migrate" if version else RUN_INIT_HINT
     if any(migration.version <= required_version for migration in pending_migrations(known, version).held):
         hint = f"run: {FINISH_COMMAND} (an earlier release's second phase was never finished)"
     raise LedgerVersion(

@@ -21,7 +21,7 @@ from redrive.contrib.django.databases import is_testing, ledger_url, locate_data
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
-from redrive.errors import ConfigError, RedriveError
+from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.operations.results import Results
@@ -128,7 +128,7 @@ class DjangoRedrive(Redrive):
         try:
             return super().ledger
         except RedriveError as exc:
-            if self._url != self._shared_url or not _is_missing_ledger(exc):
+            if self._url != self._shared_url or exc.hint not in (RUN_INIT_HINT, CREATE_LEDGER_HINT, ADD_LEDGER_HINT):
                 raise
             alias = self.config.database
             raise type(exc)(
@@ -232,12 +232,6 @@ class DjangoRedrive(Redrive):
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""
         self._handlers.pop(name, None)
-
-
-def _is_missing_ledger(error: RedriveError) -> bool:
-    """Return whether creating the ledger fixes an error. Its class depends on the database, and has other causes."""
-    hint = error.hint or ""
-    return hint in ("run: redrive init", "create it with: redrive init") or "redrive init to add a ledger" in hint
 
 
 app: Final = DjangoRedrive(read_config())

@@ -11,7 +11,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redrive.domain.ports import LIVE_US
-from redrive.errors import Conflict, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
+from redrive.errors import (
+    CREATE_LEDGER_HINT,
+    Conflict,
+    LedgerError,
+    LedgerReadOnly,
+    LedgerVersion,
+    NotALedger,
+    NotFound,
+)
 from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, Progress, RunningWorker, SchemaMigration
 from redrive.ledger.postgres import install
@@ -327,7 +335,7 @@ def _is_ledger(state: _SchemaState, url: PostgresUrl) -> bool:
 def _existing_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     state = _read_state(conn, url)
     if not state.exists:
-        raise NotFound(f"ledger {url.where} does not exist", param="ledger", hint="create it with: redrive init")
+        raise NotFound(f"ledger {url.where} does not exist", param="ledger", hint=CREATE_LEDGER_HINT)
     return _read_version(conn, url) if _is_ledger(state, url) else 0
 
 

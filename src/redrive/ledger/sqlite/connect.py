@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.ports import RowRejected
 from redrive.errors import (
+    CREATE_LEDGER_HINT,
     ConfigError,
     Conflict,
     LedgerBusy,
@@ -99,7 +100,7 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound | Confli
         return LedgerReadOnly(f"{where} cannot be written", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_CANTOPEN:
         if _is_missing(path):
-            return NotFound(f"{where} does not exist", param="ledger", hint="create it with: redrive init")
+            return NotFound(f"{where} does not exist", param="ledger", hint=CREATE_LEDGER_HINT)
         return LedgerReadOnly(f"{where} cannot be opened", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_NOTADB:
         return NotALedger(f"{path} is not a SQLite database", hint="nothing was changed; choose another file")

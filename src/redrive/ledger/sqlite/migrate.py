@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from redrive.domain.ports import LIVE_US
-from redrive.errors import Conflict, LedgerCorrupt, NotALedger
+from redrive.errors import ADD_LEDGER_HINT, Conflict, LedgerCorrupt, NotALedger
 from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.sqlite.connect import APPLICATION_ID, read_schema_version, translate_errors, use_wal
@@ -146,7 +146,7 @@ def _require_ledger(conn: sqlite3.Connection, path: Path, version: int) -> None:
             raise NotALedger(
                 f"{path} is a SQLite database without a ledger",
                 param="ledger",
-                hint="nothing was changed; choose another file, or run redrive init to add a ledger to this one",
+                hint=ADD_LEDGER_HINT,
             )
 
 
