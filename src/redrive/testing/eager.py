@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import threading
 import time
+from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Final
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.identity import to_text
@@ -23,16 +26,32 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.ledger.records import DeliveryView
     from redrive.ledger.tx import Tx
-    from redrive.testing.sandbox import Sandbox
+    from redrive.testing.clock import Clock
 
 _MIN_DELAY_US: Final = 1_000_000
 _MAX_ROWS: Final = 1000
 
 
+class _EagerSandbox(Protocol):
+    """The members of a sandbox that its :class:`EagerRunner` uses."""
+
+    app: Redrive
+    clock: Clock
+    _is_draining: bool
+    _drain_lock: threading.Lock
+    _block_on: Callable[[Coroutine[Any, Any, None]], None]
+    _job_connections: Callable[[Redrive], AbstractAsyncContextManager[Any]]
+
+    def _eager_context(self) -> contextvars.Context: ...
+    def _defer_to_commit(self, connection: Any) -> bool: ...
+    async def _defer_to_commit_async(self, connection: Any) -> bool: ...
+    async def _work_until(self, ends_at: int | None, *, skips_repeats: bool = False) -> None: ...
+
+
 class EagerRunner:
     """Implements :class:`~redrive.producer.producer.WriteObserver` by running a sandbox's jobs after each commit."""
 
-    def __init__(self, sandbox: Sandbox) -> None:
+    def __init__(self, sandbox: _EagerSandbox) -> None:
         self._sandbox = sandbox
         self._has_new_work = threading.Event()
 

@@ -115,7 +115,7 @@ def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_missing_ledger_is_reported_with_the_migrate_command(project: Project) -> None:
+def test_missing_ledger_is_reported_with_the_django_command(project: Project) -> None:
     code = (
         "from django.db import connection; connection.cursor().execute('CREATE TABLE sale (id integer)');"
         "from shop.tasks.groups import create_group; create_group.enqueue('staff')"
