@@ -1291,7 +1291,8 @@ def test_list_filters_pagination_and_empty_results(testbed: ConsoleRig, monkeypa
     assert ops.get(f"/deliveries?q={ids[0]}").url.path == f"/deliveries/{ids[0]}"
     assert ops.get("/deliveries?q=portal").url.path == f"/destinations/{testbed.ids['portal']}"
     assert ids[-1] in ops.get("/deliveries?q=lease.paid&since=1h").text
-    assert re.findall(r"/deliveries/(dlv_\w+)", ops.get("/deliveries?q=E-4").text) == [ids[3]]
+    with_key_part = [*reversed(ids[39:49]), ids[3]]  # E-49 to E-40, and E-4
+    assert re.findall(r"/deliveries/(dlv_\w+)", ops.get("/deliveries?q=E-4").text) == with_key_part
     monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
     monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 30)
     rare = ops.get("/deliveries?state=delivered").text
