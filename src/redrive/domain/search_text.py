@@ -14,7 +14,11 @@ from redrive.domain.typed_keys import stored_text
 from redrive.errors import InvalidInput
 
 MAX_LENGTH: Final = 2_000
-_WORD: Final = re.compile(r'(?:([\w-]+)=)?(?:"([^"]+)"(?!\S)|(\S+))')
+_WORD: Final = re.compile(
+    r"""(?P<prefix> (?P<name> [\w-]+ (?=\ ?=) | [^\W\d][\w-]* ) (?: \ =\  | [=:] ) )?
+        (?: "(?P<double>[^"]+)" | '(?P<single>[^']+)' | (?P<bare>\S+?) ) ,? (?!\S)""",
+    re.VERBOSE,
+)
 _INVALID_CHARACTER: Final = re.compile("[\x00\ud800-\udfff]")
 _JSON: Final = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str)
 """Keeps numbers as they were written."""
@@ -46,8 +50,8 @@ class SearchText:
             raise InvalidInput("the search contains an invalid character", param="text", hint="type it again")
         self.whole_key = stored_text(text.strip())
         """The stored form of the key that the whole text spells."""
-        pairs = ((name, quoted or bare) for name, quoted, bare in _WORD.findall(_fold(text)))
-        self.words = [SearchWord(name, value, f"{name}={value}" if name else value) for name, value in pairs]
+        parts = ((prefix, name, "".join(forms)) for prefix, name, *forms in _WORD.findall(_fold(text)))
+        self.words = [SearchWord(name, value, prefix + value) for prefix, name, value in parts]
 
     def missing_from(self, key: str) -> list[SearchWord]:
         """Return the words that are not part of a key."""
