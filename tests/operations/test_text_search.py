@@ -4,6 +4,7 @@ import json
 import zlib
 from contextlib import closing
 
+import httpx2
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import INVALID, console_rig
@@ -50,6 +51,8 @@ def find_all(operations, text, filters=None, **options):
     ("payload", "matching", "others"),
     [
         ({"order_id": 4711}, ["4711", "471", "ORDER_ID=4711"], ["order_id=471", "id=4711", "order", "4711 x"]),
+        ({"id": 47, "to": "O'Neil Jr", "n": "a b"}, ["id:47", "id = 47", "id=47, n='a b'", "o'neil"], ["id:4", "n:47"]),
+        ({"*": [30, "https://a.example", "9:15"]}, ["https://a.", "9:15"], ["10:30"]),
         ({"a": [{"ids": ["7", 8]}], "paid": True}, ["ids=7 ids=8", "paid=true"], ["a=7", "78"]),
         ({"to": "Zoë Groß 東京"}, ["ZOË", "zoe\u0308", "gross", "京", 'to="zoë groß 東京"'], ["u00eb", '"groß zoë"']),
         ({"note": '5% a_b C:\\x "q" ?p=1'}, ["5%", "a_b", "c:\\x", "q", "p=1"], ["%b", "5_", ".*"]),
@@ -149,3 +152,15 @@ def test_only_operators_search_payloads_and_every_search_is_audited(rig, monkeyp
                 assert (first["next"] in notes, first["reached_at"] in notes) == (True, True)
             assert job in ok(*command, "--after", first["next"], env=env).out
             assert job in ok(*command, "--all", env=env).out
+
+
+def test_query_string_that_would_narrow_a_post_is_refused(rig):
+    headers = {"authorization": f"Bearer {rig.token('al', Role.OPERATOR)}"}
+    with (
+        closing(AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)) as server,
+        httpx2.Client(base_url=f"{server.address}/api/v1", headers=headers, trust_env=False) as client,
+    ):
+        for name in ("tenant", "restrict", "dry_run"):
+            response = client.post(f"/deliveries/search?{name}=acme", json={"text": "1"})
+            assert (response.status_code, response.json()["error"]["param"]) == (400, name)
+        assert client.post("/deliveries/search?tenant=acme&trace=1", json={"text": "1", "tenant": "acme"}).is_success
