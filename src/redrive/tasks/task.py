@@ -31,6 +31,8 @@ _CELERY_ADVICE: Final = {
     "AsyncResult": "use .job(delivery_id).result()",
     "delay": "use .enqueue(...)",
     "delay_on_commit": "use .using(connection=...).enqueue(...)",
+    "apply": "call the task, or use .enqueue(...).result() in a sandbox",
+    "MaxRetriesExceededError": "check ctx.attempt == ctx.max_attempts before you raise redrive.Retry",
     "apply_async": "use .using(...).enqueue(...)",
     "s": "use .spec(...) with app.enqueue_many()",
     "retry": "raise redrive.Retry",

@@ -366,3 +366,19 @@ def test_task_that_checks_its_expiry_time_leaves_no_dead_letter(app, box):
     box.clock.advance("11m")
     box.drain()
     assert state(app, job) == "no_op"
+
+
+@row("`task.apply()`, `task(x)`")
+@row("A mock of `apply_async`")
+@row("`MaxRetriesExceededError`")
+def test_task_can_tell_a_direct_call_and_its_last_attempt(app, box):
+    @app.task(max_attempts=2)
+    def send(ctx: Context | None, to: str) -> int:
+        if ctx is None:
+            return 0
+        if ctx.attempt == ctx.max_attempts:
+            return ctx.attempt
+        raise Retry
+
+    assert (send("ada"), send.enqueue("ada").result()) == (0, 2)
+    box.assert_enqueued(send, {"to": "ada"}, times=1)
