@@ -15,7 +15,7 @@ from redrive import UNIQUE, Policy, Redrive
 from redrive.config.log_url import format_log_url
 from redrive.config.settings import load
 from redrive.domain.actor import Role
-from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.outcome import SUSPENDED, Category, Outcome, OutcomeKind
 from redrive.errors import ConfigError, InvalidInput, LedgerReadOnly
 
 DETAILS = {"error": "MailboxError", "location": "shop.py:3 in job", "message": "550 <b>full"}
@@ -134,3 +134,11 @@ def test_order_number_and_tenant_lead_to_the_job_and_its_recovery(rig):
     assert [call for call, job in jobs.items() if rig.app.operations.show(job).disposition != "dead"] == [
         ("acme", 4711)
     ]
+
+
+def test_run_that_stopped_at_a_checkpoint_is_not_shown_as_having_no_effect(rig):
+    job = enqueue(rig, 4711)
+    (lease,) = rig.desk.reserve(1, routes=[("job", 1)])
+    rig.desk.end(lease, SUSPENDED)
+    page = rig.browser().get(f"/deliveries/{job}").raise_for_status().text
+    assert ("<td>none</td>" in page, "Retry-After" in page) == (False, False)

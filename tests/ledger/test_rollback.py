@@ -115,6 +115,23 @@ def test_first_checkpoint_is_refused_beside_a_worker_that_would_ignore_it(app: R
     assert (steps, recorded(app)) == ([1], {"checkpoints"})
 
 
+def test_job_with_checkpoints_waits_for_older_workers_before_its_first_step(app: Redrive) -> None:
+    @app.handler("export", max_attempts=1)
+    def export(ctx, payload):
+        steps.append(ctx.saved)
+        ctx.checkpoint(1)
+
+    steps = []
+    register(app, "0.9.0")
+    job = app.enqueue("export", key=1)
+    app.run(burst=True)
+    assert (steps, app.show(job.id).disposition) == ([], "waiting")
+    app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
+    later = app.enqueue("export", key=2)
+    app.run(burst=True)
+    assert app.show(later.id).disposition == "delivered"
+
+
 @pytest.mark.slow
 def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redrive) -> None:
     register(app, "0.4.0")

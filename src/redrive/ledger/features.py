@@ -76,6 +76,8 @@ ARCHIVES_WITHOUT_TENANT: Final = Feature(
     "archives_without_tenant", "0.10.0.dev1", "archives of rows without a tenant", True, table=""
 )
 """Earlier workers erase those rows although a legal hold of their former tenant protects them."""
+CHECKPOINTS: Final = Feature("checkpoints", "0.10.0.dev1", "checkpoints", True, "job_checkpoint")
+"""Earlier workers would restart a job from its beginning."""
 
 FEATURES: Final = (
     Feature(
@@ -136,7 +138,7 @@ FEATURES: Final = (
     REPORTED_OUTCOMES,
     TENANT_CEILINGS,
     ARCHIVES_WITHOUT_TENANT,
-    Feature("checkpoints", "0.10.0.dev1", "checkpoints", True, "job_checkpoint"),
+    CHECKPOINTS,
 )  # fmt: skip
 
 

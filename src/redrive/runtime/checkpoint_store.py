@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, lease_key
-from redrive.ledger.statements import sql
+from redrive.errors import LedgerError
+from redrive.ledger.features import CHECKPOINTS
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.stats.rollback import count_older_workers
 from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
 from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite
@@ -21,6 +25,16 @@ class LedgerCheckpoints:
         self._app = app
         self.interrupts = False
         self.handlers: set[str] = set()
+        self._is_available = False
+
+    def awaits_upgrade(self) -> bool:
+        """Return whether an older worker is known to be running. Once none is, this makes no more queries."""
+        if not self._is_available:
+            with suppress(LedgerError):
+                ledger = self._app.ledger
+                self._is_available = not ledger.lookup_sync(partial(_count_older_workers, ledger.estimate()))
+                return not self._is_available
+        return False
 
     def load(self, lease: Lease) -> str:
         """Return a job's committed checkpoint."""
@@ -43,6 +57,10 @@ class LedgerCheckpoints:
             return await self._app._call_in_thread(self.save, lease, value, initial, None)
         is_accepted = await self._app.ledger.run_in_async(connection, partial(_save, lease, value, initial))
         return CheckpointWrite(is_accepted, is_committed=False)
+
+
+def _count_older_workers(estimate: int, tx: Tx) -> int:
+    return count_older_workers(tx, ledger_now(tx, estimate), CHECKPOINTS.release)
 
 
 def _load(lease: Lease, tx: Tx) -> str:

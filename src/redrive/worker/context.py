@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -18,7 +18,13 @@ from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
 from redrive.errors import Conflict, LedgerError
+from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import running_job
+
+if TYPE_CHECKING:
+    from redrive.worker import commit_hooks
+else:
+    commit_hooks = DeferredModule("redrive.worker.commit_hooks")
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -49,6 +55,7 @@ class CheckpointStore(Protocol):
     handlers: set[str]
     """The handlers that have used checkpoints in this process. Their values are loaded before an attempt starts."""
 
+    def awaits_upgrade(self) -> bool: ...
     def load(self, lease: Lease) -> str: ...
     async def load_async(self, lease: Lease) -> str: ...
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
@@ -77,6 +84,10 @@ class StoppedAtCheckpoint(BaseException):
     """Ends an attempt whose worker is stopping. It is not an ``Exception``, so a job's error handling lets it pass."""
 
 
+def _stop_attempt() -> None:
+    raise StoppedAtCheckpoint
+
+
 class Context:
     """Information about the current attempt, passed to a handler as its first argument.
 
@@ -86,6 +97,7 @@ class Context:
 
     __slots__ = (
         "__weakref__",
+        "_awaits_upgrade",
         "_cancelled",
         "_check_at",
         "_close_in",
@@ -121,6 +133,8 @@ class Context:
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
         self._saved: str | None = None
+        self._awaits_upgrade = False
+        """Whether the attempt was ended because the ledger would refuse its checkpoints."""
         self._stops_next = False
         """Whether the next checkpoint ends the attempt even inside a transaction."""
 
@@ -202,6 +216,9 @@ class Context:
     @property
     def saved(self) -> Any:
         """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
+        if self._control is not None and self._control.checkpoints.awaits_upgrade():
+            self._awaits_upgrade = True
+            raise StoppedAtCheckpoint  # before the first step, which could not be saved
         return json.loads(self._initial_checkpoint())
 
     def checkpoint(self, value: object, connection: Any = None) -> None:
@@ -257,6 +274,8 @@ class Context:
             )
         self._guard.note_progress()
         if self.stopping or store.interrupts:
+            if write.is_committed and commit_hooks.run_after_commit_hooks(_stop_attempt):
+                return
             if write.is_committed or self._stops_next:
                 raise StoppedAtCheckpoint
             self._stops_next = True

@@ -294,7 +294,7 @@ class _Timeline:
             for flag in attempt.flags
             if flag != "told_to_wait" or "snoozed" not in attempt.flags
         ]
-        if attempt.category == Category.SHUTDOWN and "snoozed" in attempt.flags:
+        if at_checkpoint := attempt.category == Category.SHUTDOWN and "snoozed" in attempt.flags:
             notes = ["stopped at a checkpoint, does not count as an attempt"]
         notes_text = f" ({', '.join(notes)})" if notes else ""
         detail = result_text(attempt.category, attempt.status, attempt.error, attempt.location)
@@ -319,7 +319,9 @@ class _Timeline:
         )
         if attempt.next_at is not None:
             retry_after_text = (
-                f", Retry-After {format_span(attempt.retry_after_us)}" if attempt.retry_after_us is not None else ""
+                f", Retry-After {format_span(attempt.retry_after_us)}"
+                if attempt.retry_after_us is not None and not at_checkpoint
+                else ""
             )
             reason = f"http_{attempt.status}" if attempt.status is not None else attempt.category
             self.add(

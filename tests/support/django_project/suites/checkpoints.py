@@ -1,5 +1,7 @@
 """Django tasks save checkpoints, which join the current ``atomic()`` block."""
 
+from functools import partial
+
 from django.contrib.auth.models import Group
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase
@@ -28,6 +30,16 @@ async def create_groups_async():
     return ctx.fence
 
 
+@task
+def create_groups_on_commit():
+    ctx = current_context()
+    for number in range(ctx.saved or 0, 3):
+        with transaction.atomic():
+            transaction.on_commit(partial(ctx.checkpoint, number + 1))
+            transaction.on_commit(partial(Group.objects.create, name=number))
+    return ctx.fence
+
+
 class Interrupted:
     def check(self, interrupted_task, runs):
         with DjangoSandbox() as sandbox:
@@ -45,7 +57,8 @@ class Interrupted:
 
 
 class Committed(Interrupted, TransactionTestCase):
-    pass
+    def test_checkpoint_in_a_commit_callback_lets_later_callbacks_run(self):
+        self.check(create_groups_on_commit, runs=4)
 
 
 class InTestTransaction(Interrupted, TestCase):
