@@ -99,6 +99,18 @@ def test_keys_jobs_and_events_match_until_they_are_erased(rig, monkeypatch):
     assert find_all(operations, "4711") == jobs[::-1]
 
 
+def test_tenant_in_the_text_narrows_the_search_within_the_users_scope(rig):
+    acme, spaced = enqueue(rig, {"order_id": 4711}), enqueue(rig, {"order_id": 4711, "tenant": "acme"}, "Zoe Inc")
+    keyed, operations = enqueue(rig, {}, "zoe", key="tenant:acme:9"), rig.app.operations
+    assert find_all(operations, "tenant:acme 4711") == [acme]
+    assert find_all(operations, 'order_id=4711 tenant:"Zoe Inc"') == [spaced]
+    assert find_all(operations, "tenant:acme:9") == [keyed]
+    assert find_all(operations, "tenant:acme 4711", DeliveryFilter(tenant="acme")) == [acme]
+    assert find_all(operations, "tenant:acme 4711", DeliveryFilter(tenant="zoe")) == []
+    with pytest.raises(Forbidden):
+        operations.find("tenant:acme 4711", actor=Actor("zed", Role.OPERATOR, tenants=frozenset({"zoe"})))
+
+
 @pytest.mark.slow
 def test_continuing_neither_skips_nor_repeats(rig, monkeypatch):
     monkeypatch.setattr(text_search, "_RANGE_ROWS", 2)
@@ -145,6 +157,8 @@ def test_only_operators_search_payloads_and_every_search_is_audited(rig, monkeyp
         command = ("delivery", "list", "--tenant", "acme", "--search", "to=planted")
         for ledger in (rig.desk.url, server.address):
             env = {"REDRIVE_LEDGER": ledger, "REDRIVE_ENVIRONMENT": "test", "REDRIVE_TOKEN": token}
+            found = ok("delivery", "list", "--search", "tenant:acme to=planted", "--all", "-o", "jsonl", env=env).out
+            assert [json.loads(line)["id"] for line in found.splitlines()] == [job]
             first = json.loads(ok(*command, "-o", "json", env=env).out)
             assert first["items"] == []
             for output in ("table", "jsonl"):

@@ -59,6 +59,15 @@ class SearchText:
         return [word for word in self.words if word.text not in key]
 
 
+def split_tenant(text: str) -> tuple[str | None, str]:
+    """Return the name in the first ``tenant:NAME``, and the other words. A lone word stays, as it may be a key."""
+    for match in _WORD.finditer(text):
+        rest = (text[: match.start()] + text[match.end() :]).strip()
+        if rest and (match["prefix"] or "").lower() == "tenant:":
+            return match["double"] or match["single"] or match["bare"], rest
+    return None, text
+
+
 def payload_matches(words: list[SearchWord], content_type: str, payload: bytes) -> bool:
     """Return whether a payload, which may be truncated, has all the words."""
     text = payload.decode("utf-8", "replace")

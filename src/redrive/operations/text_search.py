@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 from redrive.access import lookup
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of
-from redrive.domain.search_text import SearchText
+from redrive.domain.search_text import SearchText, split_tenant
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.text_search import search_text
@@ -31,6 +32,9 @@ def find_deliveries(
     personal data that must not outlive the payload.
     """
     words, user = SearchText(text), "library" if actor is None else actor
+    named_tenant, other_words = split_tenant(text)
+    if named_tenant is not None and filters.tenant in (None, named_tenant):
+        words, filters = SearchText(other_words), replace(filters, tenant=named_tenant)
     payloads = not keys_only and role_of(user) >= Role.OPERATOR
 
     def query(tx: Tx) -> SearchPage:
