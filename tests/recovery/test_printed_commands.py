@@ -7,6 +7,7 @@ from __future__ import annotations
 import html
 import re
 import shlex
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
@@ -20,12 +21,15 @@ from tests.support.console_rig import UNSURE, ConsoleRig, console_rig
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.recovery_rig import ONCE, TWICE, Jobs, exhaust_attempts, finish
 
-from redrive import Conflict, JobSpec, Permanent, Retry, Unknown
+from redrive import Conflict, JobSpec, Permanent, Policy, Retry, Unknown
 from redrive.cli.output import Output
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY, HOUR
+from redrive.ledger.lifecycle import expected_causes
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
+from redrive.runtime.expected_causes import review_expected_causes
 from redrive.worker.outcomes import TIMED_OUT
 
 pytestmark = pytest.mark.slow
@@ -149,6 +153,55 @@ def test_printed_commands_recover_a_webhook(testbed: ConsoleRig, unknown: OnUnkn
     page = testbed.browser().get("/recover", params={"delivery": delivery_id}).text
     (snippet,) = re.findall(r"<code[^>]*>(?:<span>)?redrive (recover.*?)</code>", page)
     check_commands({*commands, html.unescape(re.sub("<[^>]+>", "", snippet))}, option)
+
+
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize(("policy", "option"), [(ONCE, ALLOW), (TWICE, RETRYABLE)], ids=["once", "retry"])
+def test_printed_commands_recover_a_surge_of_an_expected_cause(
+    testbed: ConsoleRig, policy: Policy, option: str
+) -> None:
+    app, started_at = testbed.app, testbed.desk.now
+    Jobs(testbed).enqueue("card", policy=policy)
+    exhaust_attempts(testbed)
+    app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    review_expected_causes(app.ledger, threading.Event())
+    (mark,) = app.dead_letters.list_expected()
+    app.ledger.transact_sync(lambda tx, _: expected_causes.store_surges(tx, {mark.id: {None: started_at}}))
+    for tenant in (None, "acme"):
+        (blocker,) = (entry for entry in app.insight.health(tenant=tenant).blockers if entry.code == "dead_letters")
+        check_commands({blocker.command.removeprefix("redrive ")}, option)
+
+
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize(("error", "option"), [(OSError, ALLOW), (Permanent, RETRYABLE)])
+def test_printed_commands_recover_a_job_that_failed_again_in_a_replay(
+    testbed: ConsoleRig, error: type[Exception], option: str
+) -> None:
+    app = testbed.app
+    register(testbed, {"acme": [Permanent, Permanent, error]}, policy=ONCE)
+    for key in ("first", "second"):
+        app.enqueue("charge", {}, key=key, tenant="acme", sequence="account")
+    exhaust_attempts(testbed)
+    replay = app.plans.create(Selection(), reason="fixed", start=True, attended=True, pacing=Pacing(canary=1))
+    for _ in range(2):
+        finish(testbed)
+    app.enqueue("charge", {}, key="third", tenant="acme", sequence="account")
+    testbed.desk.pass_time(2 * HOUR)
+    report = run("replay", "report", replay.id)
+    texts = [
+        report.out + report.err,
+        run("doctor", "-o", "json").out,
+        *(obstacle.text for obstacle in app.releases.obstacles(replay.id)),
+        *(blocker.remedy for blocker in app.insight.health().blockers if blocker.code == "sequence_stopped"),
+    ]
+    commands = [re.findall(r"redrive (recover --redrive .*? --reason fixed)", text) for text in texts]
+    assert [bool(matches) for matches in commands] == [True] * 4, texts
+    assert {command for matches in commands for command in matches} == {
+        f"recover --redrive {replay.id} {option} --reason fixed"
+    }
+    # A script cannot run the command without evidence of a fix, so preview its selection.
+    selection = Selection(DeadLetterFilter(redrive=replay.id), doubts_settled=option == ALLOW, include_retryable=True)
+    assert app.plans.preview(selection).selected == 1
 
 
 def test_exception_that_retry_on_excludes_is_in_doubt_but_needs_no_option(rig: ConsoleRig) -> None:

@@ -28,6 +28,7 @@ from redrive.domain.units import DAY, HOUR
 from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gate_names import ScopeFormatter
+from redrive.ledger.queries.ambiguity import find_replay_option
 from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
 from redrive.ledger.tables import destinations, redrives
@@ -211,7 +212,7 @@ def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
 def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find stalled replay plans that still have dead letters to replay."""
     for view in redrives.list_replays(tx, limit=ALL_ROWS):
-        reason = _stuck_reason(view, now) if view.progress.remaining else None
+        reason = _stuck_reason(tx, view, now) if view.progress.remaining else None
         dead_count = tx.rows(sql("doctor_left"), (view.number,))[0][0] if reason else 0
         if reason is not None and dead_count:
             finding = DoctorFinding(Rule.STUCK_PLAN, *reason)
@@ -220,7 +221,7 @@ def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
             )
 
 
-def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
+def _stuck_reason(tx: Tx, view: RedriveView, now: int) -> tuple[str, str] | None:
     """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
     approval_ended = view.state is ReplayState.HALTED and not view.may_resume(now)
     if approval_ended or view.standing(now) is ReplayState.EXPIRED:
@@ -234,7 +235,7 @@ def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
         reason = f"halted since {clock(since)}: {view.decided_why}"
-        if command := view.recover_failed_command:
+        if command := redrives.build_failed_command(view, find_replay_option(tx, view.number)):
             reason += f"; resuming skips the deliveries that failed again, so recover those first ({command})"
         return reason, f"redrive resume {view.id} --reason ..."
     # Dividing nanoseconds by 500 gives twice the expected duration, in microseconds.

@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain.ordering import is_sequence
+from redrive.domain.recovery import RecoveryOption
 from redrive.insight.health import wording
 from redrive.insight.health.causes import BEHIND_HANG_US, CauseFinder, gate_of
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
-from redrive.ledger.queries.ambiguity import find_recovery_options
+from redrive.ledger.queries.ambiguity import find_recovery_options, find_replay_option
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
@@ -122,6 +123,7 @@ def describe_reservations(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]
         subject += " and any other sequences of unsent deliveries"
     elif len(keys) > len(named):
         subject += f" and {len(keys) - len(named):,} more"
-    words = wording.awaits_replay(f"{subject} must wait", view)
+    option = find_replay_option(tx, view.number) if view.failed else RecoveryOption.NONE
+    words = wording.awaits_replay(f"{subject} must wait", view, option)
     remedy = f"{words.remedy}: {words.command}" if words.command else words.remedy
     return [Obstacle(code="sequence", text=f"{words.summary}; {remedy}")]

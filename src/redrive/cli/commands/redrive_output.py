@@ -20,7 +20,7 @@ from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.gates import Rate
 from redrive.domain.plan_wording import plan_wording, resend_wording
-from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason, RecoveryOption
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
@@ -498,8 +498,8 @@ def show_report(session: CliSession, view: RedriveView) -> None:
             output.note("published messages stay under way until their consumer has run them; a worker must be running")
     if view.failed:
         output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
-    if command := view.recover_failed_command:
-        output.note(f"after fixing the cause, recover the deliveries that failed again: {command}")
+    if view.recover_failed_command:
+        _suggest_recover_failed(session, view)
     if view.may_resume(now):
         output.note(f"to send only the remaining deliveries: redrive resume {view.id} --reason ...")
     elif view.state is ReplayState.HALTED:
@@ -507,6 +507,20 @@ def show_report(session: CliSession, view: RedriveView) -> None:
             "its approval has expired; create a new plan for the rest, and cancel this one: redrive cancel "
             f"{view.id} --reason ..."
         )
+
+
+def _suggest_recover_failed(session: CliSession, view: RedriveView) -> None:
+    """Print the command for the deliveries that failed again, with the option that the newest of them needs."""
+    from redrive.ledger.queries.criteria import DeadLetterFilter
+    from redrive.ledger.tables.redrives import build_failed_command
+
+    option = RecoveryOption.NONE
+    with suppress(InvalidInput):  # a token for several tenants can search only one at a time
+        for newest in session.operations.dead_letters(DeadLetterFilter(redrive=view.id), limit=1).items:
+            option = RecoveryOption.in_command(session.insight.explain(newest.delivery).command)
+    check = " and checking that a second run is safe" if option is RecoveryOption.ALLOW_IN_DOUBT else ""
+    command = build_failed_command(view, option)
+    session.out.note(f"after fixing the cause{check}, recover the deliveries that failed again: {command}")
 
 
 def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:

@@ -21,6 +21,7 @@ from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
+from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
@@ -50,7 +51,7 @@ def add_dead_letters(
             scope = CauseScope(
                 "destination" if mark.destination else "handler", mark.destination or mark.handler, mark.tenant
             )
-            describe = partial(_describe_expected, mark, tenant)
+            describe = partial(_describe_expected, tx, mark, tenant)
             cause = Cause(
                 BlockerCode.DEAD_LETTERS,
                 INCIDENT if mark.surging_since_at else INFO,
@@ -137,14 +138,18 @@ def _describe_group(
     )
 
 
-def _describe_expected(mark: ExpectedCause, tenant: str | None) -> Wording:
+def _describe_expected(tx: Tx, mark: ExpectedCause, tenant: str | None) -> Wording:
     owner = tenant or mark.tenant
     subject = mark.subject + (of_tenant(owner) if owner else "")
     summary = f"{_count_text(mark.dead_letters, 'expected')}: {subject} {_failure_text(mark.cause, mark.location)}"
     if mark.surging_since_at:
         since = format_iso(mark.surging_since_at)
-        command = f"redrive recover {_options(mark.cause.filters)}{tenant_option(owner)} --since {since}"
-        return Wording(f"{summary}, and failures have surged", "fix the cause, then recover the dead letters", command)
+        newest = [seq for (seq,) in tx.rows(sql("expected_newest"), (mark.id, owner))]
+        option = next(iter(find_recovery_options(tx, newest).values()), RecoveryOption.NONE)
+        check = ", check that a second run is safe" if option is RecoveryOption.ALLOW_IN_DOUBT else ""
+        command = f"redrive recover {_options(mark.cause.filters)}{option}{tenant_option(owner)} --since {since}"
+        remedy = f"fix the cause{check}, then recover the dead letters"
+        return Wording(f"{summary}, and failures have surged", remedy, command)
     return Wording(
         summary,
         "to be alerted to each new dead letter again, unmark the cause",

@@ -28,7 +28,7 @@ from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestina
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.stats.unsent import UnsentEvents, UnsentJobs
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.redrives import RedriveView, build_failed_command
 from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.times import format_iso, format_utc
 from redrive.ledger.tx import Tx
@@ -193,7 +193,7 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
     if queue.replay is not None:
         if is_confined and set(queue.replay.shown.get("tenants", ())) != {head.tenant}:
             return Wording(f"{label} waits for a shared replay", "ask an unrestricted operator to resume or cancel it")
-        return awaits_replay(f"{label} waits", queue.replay)
+        return awaits_replay(f"{label} waits", queue.replay, queue.recovery_option)
     summary = f"{label} is stopped by dead letter {head.delivery}"
     if queue.is_withdrawn:
         return Wording(
@@ -209,12 +209,12 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
     return Wording(summary, f"cancel the dead letter, or fix its cause{check} and {action}", command)
 
 
-def awaits_replay(subject: str, replay: RedriveView) -> Wording:
+def awaits_replay(subject: str, replay: RedriveView, option: RecoveryOption = RecoveryOption.NONE) -> Wording:
     summary, alternative = f"{subject} for replay {replay.id}", "cancel the replay to let newer deliveries go first, or"
     if replay.state is ReplayState.HALTED:
         command = f"redrive resume {replay.id} --reason fixed"
         remedy = f"{alternative} resume it"
-        if retry := replay.recover_failed_command:
+        if retry := build_failed_command(replay, option):
             remedy = f"to keep the order, first recover its failed deliveries ({retry}), then resume it"
         return Wording(f"{summary}, which is halted", remedy, command)
     if replay.awaits_approval:

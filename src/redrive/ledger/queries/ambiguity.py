@@ -91,6 +91,12 @@ def find_recovery_options(tx: Tx, seqs: Collection[int]) -> dict[int, RecoveryOp
     return options
 
 
+def find_replay_option(tx: Tx, replay_number: int) -> RecoveryOption:
+    """Return the option that the first of a replay's deliveries to fail again needs."""
+    seqs = [seq for (seq,) in tx.rows(sql("redrive_first_failed"), (replay_number,))]
+    return next(iter(find_recovery_options(tx, seqs).values()), RecoveryOption.NONE)
+
+
 def _classify(history: Sequence[Row], late_success: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
     """Return whether a delivery took effect, given its attempts, and if that is unknown, the reason.
 

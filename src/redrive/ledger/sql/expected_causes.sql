@@ -61,6 +61,12 @@ WHERE dead_letter = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS
 SELECT dead_letter FROM {schema}.dead_letter WHERE state = 'open' AND acknowledged_at IS NOT NULL AND mark = $1::text
 ORDER BY died_at LIMIT $2::bigint
 
+-- name: expected_newest
+-- The delivery of a mark's newest acknowledged dead letter. $1 mark $2 tenant, or null for all
+SELECT seq FROM {schema}.dead_letter
+WHERE state = 'open' AND acknowledged_at IS NOT NULL AND mark = $1::text AND ($2::text IS NULL OR tenant = $2::text)
+ORDER BY died_at DESC LIMIT 1
+
 -- name: expected_release
 -- $1 dead letters $2 now
 UPDATE {schema}.dead_letter SET mark = NULL, acknowledged_at = coalesce(acknowledged_at, $2::bigint)

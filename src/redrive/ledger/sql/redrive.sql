@@ -387,6 +387,10 @@ SELECT i.state, i.why, count(*), max(i.at) FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
+-- name: redrive_first_failed
+-- The delivery of the first item that failed again. $1 redrive
+SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' ORDER BY dead_letter LIMIT 1
+
 -- name: redrive_errors
 -- The last exception, within this replay, of each item that failed again. An imported message fails again as a new
 -- delivery, whose failure has fence 0. $1 redrive $2 limit

@@ -21,7 +21,7 @@ from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
 from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
-from redrive.ledger.queries.ambiguity import find_recovery_options
+from redrive.ledger.queries.ambiguity import find_recovery_options, find_replay_option
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import load
@@ -126,6 +126,7 @@ class KeyQueue(NamedTuple):
     """The replay for which that delivery, a dead letter, is reserved."""
     is_withdrawn: bool = False
     recovery_option: RecoveryOption = RecoveryOption.NONE
+    """The option that recovers that dead letter or, with a ``replay``, the deliveries that failed again in it."""
 
 
 class ReplayKey(NamedTuple):
@@ -304,10 +305,13 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
         if queue.seq not in owners
     ]
     if reserved := {queue.key_id: queue for queue in queues if queue.seq in owners}:
+        failed = {replay.number for replay in owners.values() if replay.failed and replay.state is ReplayState.HALTED}
+        replay_options = {number: find_replay_option(tx, number) for number in failed}
         for key_id, waiting in tx.rows(sql("reservations_waiting"), (int_array(tx, reserved), _MAX_COUNTED)):
             if waiting:
                 queue, behind = reserved[key_id], Count(waiting, waiting == _MAX_COUNTED)
-                stopped.append(queue._replace(behind=behind, replay=owners[queue.seq]))
+                option = replay_options.get(owners[queue.seq].number, RecoveryOption.NONE)
+                stopped.append(queue._replace(behind=behind, replay=owners[queue.seq], recovery_option=option))
     return stopped
 
 

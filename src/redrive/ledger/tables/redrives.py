@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Self
 from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.errors import NotFound
 from redrive.ledger.records import ErrorGroup, Record
@@ -155,11 +156,7 @@ class RedriveView(Record):
     @property
     def recover_failed_command(self) -> str | None:
         """The command for the dead letters that failed again, which resuming skips. None if it would select nothing."""
-        if not self.failed or self.creates_deliveries:
-            return None
-        was_in_doubt = self.has_imports or self.selection.get("doubts_settled")
-        option = "--allow-in-doubt" if was_in_doubt else "--include-retryable"
-        return f"redrive recover --redrive {self.id} {option} --reason fixed"
+        return build_failed_command(self, RecoveryOption.NONE)
 
     def may_resume(self, now: int) -> bool:
         """Return whether the replay is halted and can be resumed at ``now``.
@@ -188,6 +185,15 @@ class RedriveView(Record):
             "under_way": progress.in_flight,
             "to_go": progress.remaining,
         }
+
+
+def build_failed_command(view: RedriveView, needed: RecoveryOption) -> str | None:
+    """Return the command for a replay's deliveries that failed again, given the option that the new failure needs."""
+    if not view.failed or view.creates_deliveries:
+        return None
+    was_in_doubt = view.has_imports or view.selection.get("doubts_settled")
+    option = RecoveryOption.ALLOW_IN_DOUBT if was_in_doubt else needed or RecoveryOption.INCLUDE_RETRYABLE
+    return f"redrive recover --redrive {view.id}{option} --reason fixed"
 
 
 def list_replays(tx: Tx, redrive_id: str | None = None, before: int | None = None, limit: int = 1) -> list[RedriveView]:
