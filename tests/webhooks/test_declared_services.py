@@ -1,5 +1,6 @@
 """Services that redrive.toml declares."""
 
+import itertools
 import json
 import re
 import shlex
@@ -109,6 +110,16 @@ def test_sandbox_does_not_apply_the_services_that_a_command_has_read(saas):
         sandbox.drain()
         assert not app.publish("jobs.a", {}, event_id="a").deliveries
     assert app._services is services
+
+
+@pytest.mark.promise("limits-inherited")
+def test_job_type_has_a_limit_for_each_tenant(saas, cli):
+    cli(JOBS)
+    cli(JOBS, "limit set --handler http/jobs.a --tenant '*' --rate 1/h --burst 1")
+    for number, (event_type, tenant) in enumerate(itertools.product(["jobs.a", "jobs.b"], ["acme", "globex"] * 2)):
+        saas.app.publish(event_type, {}, event_id=str(number), tenant=tenant)
+    saas.work()
+    assert sorted(received(saas)) == ["jobs.a"] * 2 + ["jobs.b"] * 4
 
 
 def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, cli, monkeypatch):

@@ -288,6 +288,19 @@ def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django
     assert "child on_commit acme" in output
 
 
+@pytest.mark.promise("limits-inherited")
+def test_django_task_has_a_limit_for_each_tenant(on_sqlite: Project, django6: str) -> None:
+    limits = {"handler": {"shop.tasks.family.child": {"tenant": {"*": {"rate": "1/h", "burst": 1}}}}}
+    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"inherit_tenant": True, "limits": limits}}
+    (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
+    on_sqlite.shell(
+        "from shop.tasks.family import app, parent; app.init(); "
+        "parent.using(tenant='acme').enqueue(); parent.using(tenant='globex').enqueue()"
+    )
+    lines = on_sqlite.manage("redrive", "worker", "--burst", "--slots", "1").splitlines()
+    assert sorted(line.split()[2] for line in lines if line.startswith("child ")) == ["acme", "globex"]
+
+
 @pytest.mark.full
 def test_suggested_commands_use_manage_py(on_sqlite: Project) -> None:
     on_sqlite.manage("migrate")
