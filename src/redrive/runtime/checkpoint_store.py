@@ -13,7 +13,8 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats.rollback import count_older_workers
 from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
-from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite
+from redrive.worker.commit_hooks import run_after_commit_hooks
+from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint
 
 _WRITE_KIND: Final = "checkpoint"
 
@@ -36,6 +37,10 @@ class LedgerCheckpoints:
                 return not self._is_available
         return False
 
+    def stop_after_commit_hooks(self) -> bool:
+        """If Django is running ``on_commit`` callbacks, end the attempt after the last. Return whether it will end."""
+        return run_after_commit_hooks(_stop_attempt)
+
     def load(self, lease: Lease) -> str:
         """Return a job's committed checkpoint."""
         return self._app.ledger.lookup_sync(partial(_load, lease))
@@ -57,6 +62,10 @@ class LedgerCheckpoints:
             return await self._app._call_in_thread(self.save, lease, value, initial, None)
         is_accepted = await self._app.ledger.run_in_async(connection, partial(_save, lease, value, initial))
         return CheckpointWrite(is_accepted, is_committed=False)
+
+
+def _stop_attempt() -> None:
+    raise StoppedAtCheckpoint
 
 
 def _count_older_workers(estimate: int, tx: Tx) -> int:

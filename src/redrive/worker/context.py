@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -18,13 +18,7 @@ from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
 from redrive.errors import Conflict, LedgerError
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import running_job
-
-if TYPE_CHECKING:
-    from redrive.worker import commit_hooks
-else:
-    commit_hooks = DeferredModule("redrive.worker.commit_hooks")
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -56,6 +50,7 @@ class CheckpointStore(Protocol):
     """The handlers that have used checkpoints in this process. Their values are loaded before an attempt starts."""
 
     def awaits_upgrade(self) -> bool: ...
+    def stop_after_commit_hooks(self) -> bool: ...
     def load(self, lease: Lease) -> str: ...
     async def load_async(self, lease: Lease) -> str: ...
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite: ...
@@ -82,10 +77,6 @@ class LeaseLost(Conflict):
 
 class StoppedAtCheckpoint(BaseException):
     """Ends an attempt whose worker is stopping. It is not an ``Exception``, so a job's error handling lets it pass."""
-
-
-def _stop_attempt() -> None:
-    raise StoppedAtCheckpoint
 
 
 class Context:
@@ -274,7 +265,7 @@ class Context:
             )
         self._guard.note_progress()
         if self.stopping or store.interrupts:
-            if write.is_committed and commit_hooks.run_after_commit_hooks(_stop_attempt):
+            if write.is_committed and store.stop_after_commit_hooks():
                 return
             if write.is_committed or self._stops_next:
                 raise StoppedAtCheckpoint
