@@ -215,3 +215,27 @@ def test_plan_reports_the_refusal_and_does_not_suggest_a_run(swept: Swept, tmp_p
     result = ok("sweep", "plan", "contacts", "--ledger", swept.ledger, "--config", str(config), "-o", "table")
     assert DECLARATION in result.err
     assert "sweep run" not in result.out + result.err
+
+
+@pytest.mark.slow
+def test_polymorphic_column_is_declared_as_a_child_instead_of_a_reference(swept: Swept) -> None:
+    swept.do(
+        f"CREATE TABLE messages (id INTEGER PRIMARY KEY, at {swept.time}, sender_type TEXT, sender_id INTEGER)",
+        "INSERT INTO messages VALUES (1, '2001-01-01', 'Contact', 1), (2, '2001-01-01', 'User', 3)",
+    )
+    messages = CONVERSATIONS | {"table": "messages"}
+    unused = "NOT EXISTS (SELECT 1 FROM messages WHERE sender_type = 'Contact' AND sender_id = contacts.id)"
+    contacts = CONTACTS | {"where": unused}
+    with swept.app(messages=messages, contacts=contacts) as app:
+        run_sweep(app, "messages")
+        (error,) = (finding.what for finding in app.sweeps.check("contacts") if finding.stops)
+    (line,) = re.findall(r"children = \[.*?\]", error)
+
+    reference = {"references": ["messages.sender_id -> contacts"]}
+    with pytest.raises(ConfigError, match="polymorphic"), swept.app(contacts=contacts | reference) as app:
+        app.sweeps.run("contacts")
+    with swept.app(messages=messages, contacts=contacts | tomllib.loads(line.replace("...", "Contact"))) as app:
+        run_sweep(app, "contacts")
+    assert swept.notes("contacts") == [1]
+    with swept.app(contacts=contacts | reference | {"not_references": ["messages.sender_type"]}) as app:
+        assert not [finding for finding in app.sweeps.check("contacts") if finding.stops]

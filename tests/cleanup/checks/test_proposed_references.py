@@ -142,7 +142,8 @@ def test_draft_points_out_narrower_holds_and_kept_children(swept: Swept) -> None
     create_tables(
         swept,
         accounts=f"created_at {swept.time} NOT NULL",
-        events="account_id INTEGER",
+        events="actor_account_id INTEGER",
+        templates="account_id INTEGER",
         legal_holds="account_id INTEGER NOT NULL, conversation_id INTEGER, placed_by_id INTEGER",
     )
     with Redrive(swept.ledger) as app:
@@ -150,3 +151,5 @@ def test_draft_points_out_narrower_holds_and_kept_children(swept: Swept) -> None
     assert "where" not in tomllib.loads(text)["cleanup"]["accounts"]["holds"]
     assert '#   where = "conversation_id IS NULL"' in text.splitlines()
     assert re.search("REVIEW.*set_null", text)
+    assert re.findall(r'table = "(\w+)".*set_null', text) == ["events"]
+    assert re.search(r"REVIEW.*templates\.account_id", text)

@@ -19,7 +19,7 @@ def with_references(
     catalog: SchemaCatalog, graph: Graph, record: PolicyRecord, stored: PolicyRecord | None
 ) -> PolicyRecord:
     """Return a policy's new record with the references that it declares, and those of its ``stored`` record."""
-    references = [*graph.policy.references, *(stored.references if stored else ())]
+    references = [*catalog.valid_references(graph.policy), *(stored.references if stored else ())]
     links = {*(link for node in graph.nodes for link in node.path), *(graph.tenant.links if graph.tenant else ())}
     path_keys = (
         key
@@ -37,7 +37,8 @@ def with_references(
 def unrecorded_references(catalog: SchemaCatalog, policy: RetentionPolicy) -> list[DeclaredReference]:
     """Return the references of a policy that its records lack."""
     recorded = {entry for record in catalog.policy_records.get(policy.name, ()) for entry in record.references}
-    return [entry for entry in _qualified(catalog, catalog.declared_keys(policy.references)) if entry not in recorded]
+    declared = _qualified(catalog, catalog.declared_keys(catalog.valid_references(policy)))
+    return [entry for entry in declared if entry not in recorded]
 
 
 def withdrawn_references(

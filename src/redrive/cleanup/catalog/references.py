@@ -70,6 +70,11 @@ class ForeignKey:
         return set(zip(self.columns, self.referred, strict=True))
 
 
+def polymorphic_child(table: str, column: str, type_column: str) -> str:
+    """Return the option that declares a polymorphic reference, with a placeholder for its type."""
+    return f"""children = [{{ table = "{table}", column = "{column}", where = "{type_column} = '...'" }}]"""
+
+
 class SchemaCatalog:
     """Cached reflection over one connection. Methods accept any spelling of a table name that the database accepts."""
 
@@ -77,6 +82,7 @@ class SchemaCatalog:
         """Prepare to read a schema, without the references that were recorded for the policies in ``forget``."""
         self.db = db
         self._forget = forget
+        self._declared: set[tuple[str, tuple[DeclaredReference, ...]]] = set()
         self._configured_references: dict[DeclaredReference, None] = {}
         self.is_postgres = db.dialect.name == "postgresql"
         self.types: dict[str, Types] = {}
@@ -321,10 +327,19 @@ class SchemaCatalog:
 
     def declare(self, policy: RetentionPolicy) -> None:
         """Add the references of a policy and its peers to those of the installed policies, if they fit the schema."""
-        references = dict.fromkeys(reference for source in (policy, *policy.peers) for reference in source.references)
-        if references.keys() - self._configured_references.keys():
-            self._configured_references |= references
-            vars(self).pop("_foreign_keys", None)
+        for source in (policy, *policy.peers):
+            if source.references and (source.name, source.references) not in self._declared:
+                self._declared.add((source.name, source.references))
+                self._configured_references |= dict.fromkeys(self.valid_references(source))
+                vars(self).pop("_foreign_keys", None)
+
+    def valid_references(self, policy: RetentionPolicy) -> Iterator[DeclaredReference]:
+        """Yield the references of a policy that :meth:`check_references` accepts."""
+        self._preload_references(policy.references)
+        for reference in policy.references:
+            with suppress(ConfigError):
+                self._refuse_polymorphic(self._resolve(reference), policy.not_references)
+                yield reference
 
     def check_references(self, policy: RetentionPolicy) -> None:
         """Raise :class:`ConfigError` for an invalid reference of any policy of the database, since all obey it."""
@@ -332,11 +347,22 @@ class SchemaCatalog:
             self._preload_references(source.references)
             for reference in source.references:
                 try:
-                    self._resolve(reference)
+                    self._refuse_polymorphic(self._resolve(reference), source.not_references)
                 except ConfigError as exc:
                     message = f'in the references of policy {source.name}, "{reference}" is invalid: {exc.message}'
                     hint = exc.hint or "correct the name, or remove the entry if its table was dropped"
                     raise ConfigError(message, param="references", hint=hint) from None
+
+    def _refuse_polymorphic(self, key: ForeignKey, dismissed: Collection[str]) -> None:
+        """Refuse a reference that would also match the rows that refer to other tables."""
+        for column in key.columns:
+            type_column = self.type_column(key.table, column)
+            if type_column and type_column not in key.columns and f"{key.table}.{type_column}" not in dismissed:
+                hint = (
+                    f"replace it with {polymorphic_child(key.table, column, type_column)} or, if every row refers to "
+                    f'{key.to}, add "{key.table}.{type_column}" to not_references'
+                )
+                raise ConfigError(f"{column} looks polymorphic, so rows with any {type_column} would match", hint=hint)
 
     def declared_keys(self, references: Iterable[DeclaredReference]) -> Iterator[ForeignKey]:
         """Yield the references that fit the schema, except those that have a foreign key, whose action applies."""

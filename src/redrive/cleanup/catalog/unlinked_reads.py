@@ -6,6 +6,7 @@ make the conversations impossible to restore. A known reference prevents this: s
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
@@ -16,7 +17,7 @@ from redrive.cleanup.catalog.archived_references import can_search_archives
 from redrive.cleanup.catalog.graph import Graph, UnlinkedRead
 from redrive.cleanup.catalog.proposals import ReferenceProposals, column_name, declaration
 from redrive.cleanup.catalog.read_tables import tables_read_by
-from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.catalog.references import SchemaCatalog, polymorphic_child
 from redrive.cleanup.catalog.table_resolution import former_names
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import split_name
@@ -68,10 +69,19 @@ def _find_unlinked_reads(catalog: SchemaCatalog, graph: Graph) -> Iterator[Unlin
         if table in linked and not links:
             continue
         links += [link for link in proposals.unanswered(policy, table, ()) if catalog.overlap(link.table, root.table)]
-        line = declaration(links[0]) if links else f"{table}.COLUMN -> {root.table}"
+        line = f'references = ["{declaration(links[0])}"]' if links else _guess_line(catalog, graph, table)
         dismissal = column_name(links[0]) if table in linked else table
-        remedy = f'add references = ["{line}"] or, if there is no such reference, not_references = ["{dismissal}"]'
+        remedy = f'add {line} or, if there is no such reference, not_references = ["{dismissal}"]'
         yield UnlinkedRead(options[table], table, (*catalog.parts(table), *former_names(catalog, table)), remedy)
+
+
+def _guess_line(catalog: SchemaCatalog, graph: Graph, table: str) -> str:
+    """Return the option that links a table with no column named after the swept table."""
+    words = set(re.findall(r"\w+", graph.policy.where or ""))
+    for column in catalog.columns(table) if words and _may_look_up(catalog, table) else ():
+        if column in words and (type_column := catalog.type_column(table, column)):
+            return polymorphic_child(table, column, type_column)
+    return f'references = ["{table}.COLUMN -> {graph.root.table}"]'
 
 
 def _may_look_up(catalog: SchemaCatalog, table: str) -> bool:

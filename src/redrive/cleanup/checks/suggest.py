@@ -93,6 +93,8 @@ class _Draft:
         self._proposals = ReferenceProposals(catalog)
         self._proposed_keys: dict[str, dict[ForeignKey, str]] = {}
         """For each table that the draft can delete from, the proposed references to it and their declarations."""
+        self._optional_tenants: dict[str, None] = {}
+        """Nullable tenant columns. Clearing one could share a row with every tenant, so the draft leaves the choice."""
         self._options: dict[str, Any] = {}
         self._lines: list[str] = []
 
@@ -126,6 +128,12 @@ class _Draft:
                     "To delete them instead, remove action from their entry."
                 )
             self._lines += ["children = [", *(f"  # {_to_toml(child)}," for child in children), "]"]
+        if self._optional_tenants:
+            self._add_comment(
+                f"REVIEW: these nullable columns look like tenants: {', '.join(self._optional_tenants)}. Their rows "
+                "block the deletion until you add them to children. Use set_null only if a row without a tenant is "
+                "not shared with every tenant."
+            )
         self._suggest_references()
         self._list_consequences(name)
         return "\n".join([*self._lines, ""])
@@ -303,8 +311,11 @@ class _Draft:
                 continue
             seen_keys.add((table, key.columns))
             child = {"table": table, "column": _one_or_list(key.columns)}
-            if key.action != "CASCADE" and nullable_columns(catalog, table, key.columns):
-                yield child | {"action": "set_null"}
+            if key.action != "CASCADE" and (nullable := nullable_columns(catalog, table, key.columns)):
+                if matching_names(nullable, *_TENANT_PATTERNS) == list(nullable):
+                    self._optional_tenants[f"{table}.{nullable[0]}"] = None
+                else:
+                    yield child | {"action": "set_null"}
                 continue
             if any(catalog.overlap(table, ancestor) for ancestor in path):
                 continue
