@@ -17,9 +17,10 @@ from tests.support.reads_support import BUSY, OK, REFUSED
 from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
 from redrive.alerts.surges import history
 from redrive.domain.delivery import AttemptCompletion
-from redrive.domain.units import HOUR, SECOND
+from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.times import format_iso
 from redrive.recovery.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 from redrive.testing import Clock
@@ -120,6 +121,21 @@ def test_outage_behind_a_trickle_is_announced_once_and_does_not_become_usual(mai
     ok("--ledger", mailer.app.url, verb, "plan", *options, "--reason", "fixed")  # a replay would wait for a worker
     [replay] = mailer.app.plans.list()
     assert (replay.selected, 10 <= replay.halt_percent <= 20) == (60, True)
+
+
+@sqlite_only
+def test_command_includes_the_failures_of_the_minute_in_which_the_outage_began(mailer):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.clock.advance_to((mailer.clock() // MINUTE + 1) * MINUTE)
+    mailer.send(TENANTS * 2)
+    mailer.clock.advance(52)
+    began_at = mailer.clock()
+    mailer.send(TENANTS[:3], REFUSED)
+    mailer.clock.advance(10)
+    mailer.send(TENANTS, REFUSED)
+    assert mailer.news() == ["surge"]
+    since = re.search(r"--since (\S+)", mailer.notices[-1]["command"])[1]
+    assert since == format_iso(began_at)
 
 
 @sqlite_only

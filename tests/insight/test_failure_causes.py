@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import ConsoleRig, console_rig
-from tests.support.failing_jobs import BUG, work
+from tests.support.failing_jobs import BUG, wait, work
 
 from redrive.domain.failure_cause import without_line
-from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
+from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter
 
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, location="shop.py:4 in bill")
@@ -51,6 +52,22 @@ def test_failing_jobs_keep_their_blocker_when_the_line_moves(rig):
     assert (after.id, after.waiting.count) == (before.id, 11)
     assert "shop.py:41 in bill" in after.summary
     assert "shop.py in bill" in shlex.split(after.command)
+
+
+def test_moved_line_is_ready_to_recover_only_when_its_cause_has_ended(rig):
+    def recovered_locations():
+        return {group.location for group in rig.app.failures.list().groups if group.state == "recovered"}
+
+    moved = replace(REJECTED, location="shop.py:41 in bill")
+    work(rig, REJECTED, 5)
+    wait(rig, HOUR)
+    work(rig, DELIVERED, 20)
+    assert recovered_locations() == {REJECTED.location}
+    work(rig, moved, 5)
+    assert recovered_locations() == set()
+    wait(rig, HOUR)
+    work(rig, DELIVERED, 20)
+    assert recovered_locations() == {REJECTED.location, moved.location}
 
 
 def test_location_without_its_line_selects_only_that_function(rig):

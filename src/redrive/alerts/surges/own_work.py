@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from redrive.alerts.conditions import Surge
@@ -38,7 +38,9 @@ def find_own_surges(history: FailureHistory) -> list[Surge]:
         tenants = [tenant for name, tenant in streaks if name == handler]
         is_one_tenant = len(tenants) == 1 and tenants != [DEFAULT_TENANT]
         if _is_confirmed(history, rise, [job for job in own if not (is_one_tenant and job.tenant in tenants)]):
-            surges.append(describe_surge(history.tx, "handler", handler, handler, None, own, rise, category))
+            same_cause = (job for job in jobs if (job.handler, job.category) == (handler, category))
+            first_at = _first_at(rise, same_cause)
+            surges.append(describe_surge(history.tx, "handler", handler, handler, None, own, rise, category, first_at))
             reported.update(own)
             if rise.recent.is_outage:
                 streaks = {key: streak for key, streak in streaks.items() if key[0] != handler}
@@ -48,7 +50,12 @@ def find_own_surges(history: FailureHistory) -> list[Surge]:
     for destination, rise, own in _find_destination_rises(history, failures):
         if _is_confirmed(history, rise, [failure for failure in own if failure not in reported]):
             owner, name = destination_names(history.tx, [destination]).get(destination, ("", destination))
-            surges.append(describe_surge(history.tx, "destination", destination, name, owner or None, own, rise))
+            first_at = _first_at(rise, (failure for failure in failures if failure.destination == destination))
+            surges.append(
+                describe_surge(
+                    history.tx, "destination", destination, name, owner or None, own, rise, first_at=first_at
+                )
+            )
     return surges
 
 
@@ -94,6 +101,11 @@ def _find_destination_rises(
         counts = (Period(row.at, row.failed_attempts > 0, row.failed_attempts == 0) for row in results)
         if rise := find_rise(history.sum_periods(counts)):
             yield destination, rise, _during(rise, candidates[destination])
+
+
+def _first_at(rise: Rise, failures: Iterable[CountedFailure]) -> int | None:
+    """Return the time of the first of the sorted failures that may belong to a surge."""
+    return next((failure.at for failure in failures if failure.at + failure.delay_us >= rise.earliest_at), None)
 
 
 def _during(rise: Rise, failures: Sequence[CountedFailure]) -> list[CountedFailure]:

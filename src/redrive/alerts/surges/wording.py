@@ -36,8 +36,12 @@ def describe_surge(
     failures: Sequence[CountedFailure],
     rise: Rise | None = None,
     category: str = "",
+    first_at: int | None = None,
 ) -> Surge:
-    """Describe the ``rise`` of a handler or destination, or else a tenant's streak."""
+    """Describe the ``rise`` of a handler or destination, or else a tenant's streak.
+
+    The command selects the failures from ``first_at``, if the surge may have begun before its first certain failure.
+    """
     summary = f"{scope} {label}{of_tenant(tenant) if tenant else ''} " + (
         f"now fails {rise.recent.share:.1%} of the time, instead of the usual {rise.usual.share:.1%}"
         if rise
@@ -49,7 +53,8 @@ def describe_surge(
     option = find_recovery_options(tx, [newest])[newest]
     # Only "replay" has the option, and only "recover" retries waiting deliveries.
     halt = _halt_option(rise) if rise and not any(failure.delay_us for failure in failures) else ""
-    command = f"redrive {'replay' if halt else 'recover'} {options} --since {format_iso(since_at)}{option}{halt}"
+    options += f" --since {format_iso(first_at or since_at)}"
+    command = f"redrive {'replay' if halt else 'recover'} {options}{option}{halt}"
     return _surge(
         scope,
         name,

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from redrive.domain.failure_cause import without_line
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.outcome import Category
 from redrive.domain.services import STILL_RUNNING
@@ -48,6 +49,9 @@ class GroupKey(NamedTuple):
     error: str | None = None
     location: str | None = None
     task: str | None = None
+
+    def without_line(self) -> GroupKey:
+        return self._replace(location=self.location and without_line(self.location))
 
 
 class Backlog:
@@ -207,6 +211,11 @@ def assign_states(groups: Sequence[Group], now: int) -> None:
     for group in groups:
         if group.state is FailureState.RECOVERED:
             group.state = _state_of_later_failures(group, tenant_states)
+    # A deploy can move a line without fixing it, so the cause's newest group decides whether it has recovered.
+    newest = {group.key.without_line(): group for group in sorted(groups, key=lambda group: group.own.last_at)}
+    for group in groups:
+        if group.state is FailureState.RECOVERED and newest[group.key.without_line()].state is not group.state:
+            group.state = FailureState.RETRYING if group.own.waiting else FailureState.INACTIVE
 
 
 def _state_of_later_failures(group: Group, tenant_states: Mapping[GroupKey, FailureState]) -> FailureState:
