@@ -121,6 +121,8 @@ def test_options_that_an_id_would_ignore_are_refused(app: Redrive) -> None:
         "cancel --dead --handler mail --not-held": "held",
     }.items():
         assert refusal(line)["param"] == param, line
+    for flag in ("--ambiguous", "--not-ambiguous"):
+        assert refusal(f"recover dlv_1 {flag}")["hint"] == f"remove {flag}"
 
 
 def test_report_of_a_failed_canary_suggests_recovering_the_canary_too(

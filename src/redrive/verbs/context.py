@@ -76,11 +76,12 @@ class VerbContext:
         refuse_options(subject, options, self.option)
 
 
-def refuse_options(subject: str, options: Mapping[str, object], spell: Callable[[str], str]) -> None:
+def refuse_options(subject: str, options: Mapping[str, object], spell: Callable[[str, object], str]) -> None:
     """Implement :meth:`VerbContext.refuse_options` with a function that spells an option."""
     for name, value in options.items():
         if value not in (None, []):
-            raise InvalidInput(f"{spell(name)} does not apply to {subject}", param=name, hint=f"remove {spell(name)}")
+            option = spell(name, False if value is False else None)  # a negated filter has its own flag
+            raise InvalidInput(f"{option} does not apply to {subject}", param=name, hint=f"remove {option}")
 
 
 def create_context(backend: Any, actor: str, tenant: str | int | None = None) -> VerbContext:
