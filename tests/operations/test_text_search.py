@@ -52,6 +52,12 @@ def find_all(operations, text, filters=None, **options):
     [
         ({"order_id": 4711}, ["4711", "471", "ORDER_ID=4711"], ["order_id=471", "id=4711", "order", "4711 x"]),
         ({"id": 47, "to": "O'Neil Jr", "n": "a b"}, ["id:47", "id = 47", "id=47, n='a b'", "o'neil"], ["id:4", "n:47"]),
+        (
+            {"n": 107},
+            ["#107", "n: 107", "shop.send(n=107)", "send(107)"],
+            ["#108", "#", "n: 10", "send(n=10)", "send()"],
+        ),
+        ({"tag": "#7", "note": "error: f(x)"}, ["#7", "tag=#7", "error: f", "f(x)"], ["tag=7"]),
         ({"*": [30, "https://a.example", "9:15"]}, ["https://a.", "9:15"], ["10:30"]),
         ({"a": [{"ids": ["7", 8]}], "paid": True}, ["ids=7 ids=8", "paid=true"], ["a=7", "78"]),
         ({"to": "Zoë Groß 東京"}, ["ZOË", "zoe\u0308", "gross", "京", 'to="zoë groß 東京"'], ["u00eb", '"groß zoë"']),
@@ -103,6 +109,7 @@ def test_tenant_in_the_text_narrows_the_search_within_the_users_scope(rig):
     acme, spaced = enqueue(rig, {"order_id": 4711}), enqueue(rig, {"order_id": 4711, "tenant": "acme"}, "Zoe Inc")
     keyed, operations = enqueue(rig, {}, "zoe", key="tenant:acme:9"), rig.app.operations
     assert find_all(operations, "tenant:acme 4711") == [acme]
+    assert find_all(operations, "tenant: acme job(order_id=4711)") == [acme]
     assert find_all(operations, 'order_id=4711 tenant:"Zoe Inc"') == [spaced]
     assert find_all(operations, "tenant:acme:9") == [keyed]
     assert find_all(operations, "tenant:acme 4711", DeliveryFilter(tenant="acme")) == [acme]

@@ -15,10 +15,12 @@ from redrive.errors import InvalidInput
 
 MAX_LENGTH: Final = 2_000
 _WORD: Final = re.compile(
-    r"""(?P<prefix> (?P<name> [\w-]+ (?=\ ?=) | [^\W\d][\w-]* ) (?: \ =\  | [=:] ) )?
+    r"""(?P<prefix> (?P<name> [\w-]+ (?=\ ?=) | [^\W\d][\w-]* ) (?: \ =\  | :\  | [=:] ) )?
         (?: "(?P<double>[^"]+)" | '(?P<single>[^']+)' | (?P<bare>\S+?) ) ,? (?!\S)""",
     re.VERBOSE,
 )
+_CALL: Final = re.compile(r"\s*[^\W\d][\w.-]*\((?P<arguments>.*\S)\s*\)\s*")
+_NUMBER_SIGN: Final = re.compile(r"^#(?=\d)")
 _INVALID_CHARACTER: Final = re.compile("[\x00\ud800-\udfff]")
 _JSON: Final = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str)
 """Keeps numbers as they were written."""
@@ -39,7 +41,8 @@ class SearchText:
     """Words that must all match, ignoring case. No character is a wildcard.
 
     A word matches part of the key, or part of any value in the payload. ``name=value`` also matches a member at any
-    depth with that whole value, or a positional argument, whose name is not stored.
+    depth with that whole value, or a positional argument, whose name is not stored. ``#4711`` means ``4711``,
+    and a pasted call means its arguments.
     """
 
     def __init__(self, text: str) -> None:
@@ -50,8 +53,11 @@ class SearchText:
             raise InvalidInput("the search contains an invalid character", param="text", hint="type it again")
         self.whole_key = stored_text(text.strip())
         """The stored form of the key that the whole text spells."""
-        parts = ((prefix, name, "".join(forms)) for prefix, name, *forms in _WORD.findall(_fold(text)))
-        self.words = [SearchWord(name, value, prefix + value) for prefix, name, value in parts]
+        call = _CALL.fullmatch(text)
+        self.words: list[SearchWord] = []
+        for prefix, name, double, single, bare in _WORD.findall(_fold(call["arguments"] if call else text)):
+            value = double or single or (bare if prefix else _NUMBER_SIGN.sub("", bare))
+            self.words.append(SearchWord(name, value, prefix + value))
 
     def missing_from(self, key: str) -> list[SearchWord]:
         """Return the words that are not part of a key."""
@@ -63,7 +69,7 @@ def split_tenant(text: str) -> tuple[str | None, str]:
     """Return the name in the first ``tenant:NAME``, and the other words. A lone word stays, as it may be a key."""
     for match in _WORD.finditer(text):
         rest = (text[: match.start()] + text[match.end() :]).strip()
-        if rest and (match["prefix"] or "").lower() == "tenant:":
+        if rest and (match["prefix"] or "").lower().rstrip() == "tenant:":
             return match["double"] or match["single"] or match["bare"], rest
     return None, text
 
