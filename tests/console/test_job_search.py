@@ -17,6 +17,7 @@ from redrive.config.settings import load
 from redrive.domain.actor import Role
 from redrive.domain.outcome import SUSPENDED, Category, Outcome, OutcomeKind
 from redrive.errors import ConfigError, InvalidInput, LedgerReadOnly
+from redrive.runtime.checkpoint_store import LedgerCheckpoints
 
 DETAILS = {"error": "MailboxError", "location": "shop.py:3 in job", "message": "550 <b>full"}
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, **DETAILS)
@@ -142,3 +143,15 @@ def test_run_that_stopped_at_a_checkpoint_is_not_shown_as_having_no_effect(rig):
     rig.desk.end(lease, SUSPENDED)
     page = rig.browser().get(f"/deliveries/{job}").raise_for_status().text
     assert ("<td>none</td>" in page, "Retry-After" in page) == (False, False)
+
+
+def test_dead_letter_with_a_checkpoint_can_be_recovered_and_its_correction_warns(rig):
+    job = rig.app.enqueue("job", {}, key=1, policy=Policy(max_age="1s"), allow_unknown=True).delivery_id
+    (lease,) = rig.desk.reserve(1, routes=[("job", 1)])
+    LedgerCheckpoints(rig.app).save(lease, "1", "null", None)
+    rig.desk.pass_time(2_000_000)
+    rig.desk.end(lease, SUSPENDED)
+    browser = rig.browser()
+    assert "continues from its checkpoint" in browser.get(f"/deliveries/{job}").raise_for_status().text
+    assert "1 partly run" in browser.get("/redrives/new", params={"delivery": job}).raise_for_status().text
+    assert "starts from the beginning" in browser.get(f"/deliveries/{job}/correct").raise_for_status().text

@@ -10,8 +10,8 @@ from tests.support.console_rig import ConsoleRig, console_rig
 from tests.support.failing_jobs import BUG, wait, work
 
 from redrive.domain.failure_cause import without_line
-from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
-from redrive.domain.units import HOUR
+from redrive.domain.outcome import DELIVERED, OWN_FAULT, Category, Flag, Outcome, OutcomeKind
+from redrive.domain.units import HOUR, MINUTE
 from redrive.ledger.queries.criteria import DeadLetterFilter
 
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, location="shop.py:4 in bill")
@@ -77,3 +77,15 @@ def test_location_without_its_line_selects_only_that_function(rig):
     for location in locations:
         selected = rig.app.operations.dead_letters(DeadLetterFilter(location=without_line(location))).items
         assert [dead_letter.last_location for dead_letter in selected] == [location]
+
+
+def test_fault_in_a_worker_points_to_the_workers_log(rig):
+    refused = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+    work(rig, refused, 5)
+    for _ in range(5):
+        wait(rig, MINUTE)
+        work(rig, refused)
+    (group,) = rig.app.failures.list().groups
+    (blocker,) = blockers(rig, "failing")
+    assert "worker's log" in group.cause
+    assert "worker's log" in blocker.summary

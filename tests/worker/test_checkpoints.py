@@ -9,12 +9,16 @@ from datetime import timedelta
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from tests.support.cli_rig import ok, run
 from tests.support.copies import copy_of
 from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
 from tests.support.waiting import until, until_async
 
 from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings
+from redrive.errors import Conflict
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.testing import Sandbox
+from redrive.testing.checker import check
 from redrive.worker.context import LeaseLost
 
 pytestmark = pytest.mark.promise("checkpoints")
@@ -219,6 +223,59 @@ def test_replay_keeps_the_value_and_correction_drops_it(app):
     app.dead_letters.correct(job.delivery_id, {"version": 2}, reason="wrong version")
     drain(app)
     assert seen == [None, [7], None]
+
+
+@pytest.mark.parametrize("unknown", ["retry", "hold", "confirm"])
+def test_job_that_expires_at_a_checkpoint_has_partly_run_and_a_replay_continues(url, unknown):
+    app, steps = Redrive(url, environment="test"), []
+    confirm = {"confirm": lambda ctx, payload: True} if unknown == "confirm" else {}
+
+    @app.handler("export", policy=Policy(max_attempts=1, max_age="5s", on_unknown=unknown), **confirm)
+    def export(ctx, payload):
+        for number in range(ctx.saved or 0, 3):
+            steps.append((number, ctx.ambiguous))
+            if number == 0:
+                sandbox.clock.advance("6s")
+            ctx.checkpoint(number + 1)
+
+    with Sandbox(app, ledger=url) as sandbox:
+        job = app.enqueue("export", {}, key=1).delivery_id
+        sandbox.drain(interrupt=True, may_die=True)
+        (letter,) = app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items
+        assert (letter.cause, letter.effect, letter.ambiguity) == ("age_exhausted", "in_doubt", "checkpoint")
+        assert not app.operations.dead_letters(DeadLetterFilter(ambiguous=False)).items
+        assert_verified(app)
+        env = {"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": app.environment}
+        # On PostgreSQL, a command's clock is behind the sandbox's, so its selections miss the dead letter.
+        is_sqlite = url.startswith("sqlite")
+        for command in [("show", job), ("recover", job, "--dry-run")][: 2 if is_sqlite else 1]:
+            result = ok(*command, env=env)
+            assert "partly run" in result.out + result.err
+            assert "--allow-in-doubt" not in result.out + result.err
+        assert "--allow-in-doubt" in run("correct", job, "{}", "--dry-run", env=env).err
+        with pytest.raises(Conflict):
+            app.correct(job, {"version": 2}, reason="fixed")
+        app.recover(job, reason="fixed")
+        sandbox.drain()
+        assert steps == [(0, False), (1, False), (2, False)]
+        assert_verified(app)
+        problems = check([], app.url.removeprefix("sqlite:///"), []).problems
+        assert [problem.rule for problem in problems] == ["unexpected"]  # because there is no producer's log
+
+
+@pytest.mark.parametrize("saves", [False, True])
+def test_correct_command_warns_that_it_drops_a_checkpoint(app, saves):
+    @app.handler("export")
+    def export(ctx, payload):
+        if saves:
+            ctx.checkpoint(1)
+        raise Permanent
+
+    job = app.enqueue("export", {}, key=1).delivery_id
+    drain(app)
+    for option in ("--dry-run", "--reason=fixed"):
+        result = ok("correct", job, '{"n": 2}', option, env={"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": "test"})
+        assert ("checkpoint" in result.err) == saves
 
 
 @pytest.mark.parametrize("saves", [False, True])

@@ -38,6 +38,7 @@ AMBIGUITIES: Final[Mapping[str | None, Badge]] = {
     Ambiguity.IMPORTED: Badge("unsure", "warn", "unknown outcome"),
     Ambiguity.EXCEPTION: Badge("unsure", "warn", "may have partly run"),
     Ambiguity.ERROR_RESPONSE: Badge("unsure", "off", "error response"),
+    Ambiguity.CHECKPOINT: Badge("unsure", "off", "ran up to a checkpoint"),
     Ambiguity.IDEMPOTENT: Badge("yes", "off", "idempotent"),
 }
 DISPOSITIONS: Final[Mapping[str, Badge]] = {

@@ -48,6 +48,8 @@ class Ambiguity(enum.StrEnum):
     """The handler raised an exception, possibly after a side effect."""
     ERROR_RESPONSE = "error_response"
     """The receiver reported a failure, such as HTTP 500, possibly after a side effect."""
+    CHECKPOINT = "checkpoint"
+    """The job stopped at a checkpoint. A replay continues from there, but a correction repeats the finished steps."""
     IDEMPOTENT = "idempotent"
     """The handler is declared idempotent, so a duplicate is harmless."""
 
@@ -57,6 +59,7 @@ AMBIGUITY_TEXT: Final[Mapping[str, str]] = {
     Ambiguity.IMPORTED: "the queue's consumer may have processed the message",
     Ambiguity.EXCEPTION: "the handler may have made changes before it raised",
     Ambiguity.ERROR_RESPONSE: "the receiver returned an error, so the work probably failed but may have been done",
+    Ambiguity.CHECKPOINT: "the job has partly run, and continues from its checkpoint if it runs again",
     Ambiguity.IDEMPOTENT: "the handler is idempotent, so a duplicate is harmless",
 }
 
@@ -99,11 +102,13 @@ def raised_unlisted(attempt: AttemptRecord) -> bool:
     return attempt.outcome == OutcomeKind.PERMANENT and attempt.category == Category.HANDLER_ERROR
 
 
-def leaves_open(attempt: AttemptRecord) -> bool:
-    """Return whether a failed attempt may have taken effect, so that replaying the delivery could duplicate it.
+def stopped_at_checkpoint(attempt: AttemptRecord) -> bool:
+    """Return whether a shutdown ended the attempt at a new checkpoint, so that the job has partly run."""
+    return attempt.category == Category.SHUTDOWN and bool(attempt.flags & Flag.SNOOZED)
 
-    Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
-    """
+
+def leaves_open(attempt: AttemptRecord) -> bool:
+    """Return whether a failed attempt may have taken effect, so that replaying the delivery could duplicate it."""
     return (
         may_have_taken_effect(attempt.outcome, attempt.category)
         or raised_unlisted(attempt)
@@ -113,12 +118,15 @@ def leaves_open(attempt: AttemptRecord) -> bool:
 
 
 def open_attempts(attempts: Iterable[AttemptRecord]) -> list[AttemptRecord]:
-    """Return the failed attempts that may have taken effect, except those that a confirm function has ruled out."""
+    """Return the unsuccessful attempts that may have taken effect, except those that a confirm function has ruled out.
+
+    Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
+    """
     remaining: list[AttemptRecord] = []
     for attempt in attempts:
         if attempt.flags & Flag.RULED_OUT:
             remaining.clear()
-        if leaves_open(attempt):
+        if leaves_open(attempt) or stopped_at_checkpoint(attempt):
             remaining.append(attempt)
     return remaining
 
@@ -129,6 +137,14 @@ def only_raised_unlisted(ambiguity: str | None, attempts: Iterable[AttemptRecord
     return bool(remaining) and all(
         raised_unlisted(attempt) and not attempt.flags & AMBIGUOUS_FLAGS for attempt in remaining
     )
+
+
+def replay_needs_no_check(ambiguity: str | None, attempts: Iterable[AttemptRecord]) -> bool:
+    """Return whether a job only stopped at checkpoints, or raised exceptions that ``retry_on`` does not list."""
+    remaining = open_attempts(attempts) if ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT) else []
+    failures = [attempt for attempt in remaining if leaves_open(attempt)]
+    only_stopped = ambiguity == Ambiguity.CHECKPOINT or bool(remaining and not failures)
+    return only_stopped or only_raised_unlisted(ambiguity, failures)
 
 
 def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -> Ambiguity | None:
@@ -154,6 +170,8 @@ def _ambiguity_reason(attempt: AttemptRecord) -> Ambiguity:
         return Ambiguity.IDEMPOTENT
     if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & AMBIGUOUS_FLAGS:
         return Ambiguity.NO_RESPONSE
+    if stopped_at_checkpoint(attempt):
+        return Ambiguity.CHECKPOINT
     return Ambiguity.EXCEPTION if attempt.status is None else Ambiguity.ERROR_RESPONSE
 
 

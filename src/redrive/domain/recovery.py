@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, only_raised_unlisted, raised_unlisted
+from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, raised_unlisted, replay_needs_no_check
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Flag
 from redrive.domain.policy import OnUnknown, Policy
@@ -17,6 +17,11 @@ DEFAULT_REPLAY_ATTEMPTS: Final = 3
 """Attempts per replay, unless the policy allows fewer. Kept low so that a repeated failure shows quickly."""
 CORRECTION_KEY_PREFIX: Final = "redrive/corrected/"
 """Prefix of the key of a corrected job or event."""
+CHECKPOINT_DROPPED: Final = (
+    "the job has partly run: a correction drops its checkpoint and starts from the beginning, "
+    "whereas a replay continues from the checkpoint"
+)
+"""The warning before the correction of a job that has saved a checkpoint."""
 
 
 class RecoveryOption(enum.StrEnum):
@@ -124,14 +129,14 @@ def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
     """Return the option that a dead letter needs. Previews and printed commands both follow this rule.
 
     A delivery that may have taken effect needs none if its policy uses a confirm function, if its policy retries
-    unknown outcomes and a duplicate is detected, or if it only raised exceptions that ``retry_on`` does not list. A job
-    that only raised exceptions after which its own policy runs it again is retryable. Others need a manual check,
-    because a job could charge a card twice.
+    unknown outcomes and a duplicate is detected, or if it only stopped at checkpoints or raised exceptions that
+    ``retry_on`` does not list. A job that only raised exceptions after which its own policy runs it again is retryable.
+    Others need a manual check, because a job could charge a card twice.
     """
     if facts.effect != EffectVerdict.IN_DOUBT or policy.on_unknown is OnUnknown.CONFIRM:
         return RecoveryOption.NONE
     retries_unknown = policy.on_unknown is OnUnknown.RETRY
-    if (retries_unknown and facts.recognised) or only_raised_unlisted(facts.ambiguity, facts.attempts):
+    if (retries_unknown and facts.recognised) or replay_needs_no_check(facts.ambiguity, facts.attempts):
         return RecoveryOption.NONE
     is_retryable = (
         facts.ambiguity == Ambiguity.EXCEPTION

@@ -154,6 +154,8 @@ def describe_failure(category: str | None, status: int | None = None, handler: s
         return f"returned an unexpected {status}"
     if status is not None:
         return f"returned {status}"
+    if category == Category.OWN_FAULT:
+        return "hit a fault in a worker (own_fault: see the worker's log)"
     return FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 
@@ -227,6 +229,8 @@ def _describe_effect(details: ExplanationInput) -> str:
         summary = f"attempt{'' if len(unknown_attempts) == 1 else 's'} {numbers} may have taken effect"
         if details.view.ambiguity == Ambiguity.IDEMPOTENT:
             return f"safe to run again: {AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]}"
+        if details.view.ambiguity == Ambiguity.CHECKPOINT:
+            return AMBIGUITY_TEXT[Ambiguity.CHECKPOINT]
         note = "" if details.view.ambiguity is None else f" ({AMBIGUITY_TEXT[details.view.ambiguity]})"
         if is_webhook:
             return f"{summary}: check with the receiver, or rely on its deduplication by webhook-id{note}"
@@ -333,9 +337,8 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
     elif last_attempt is not None and last_attempt.error and view.ambiguity != Ambiguity.NO_RESPONSE:
         cause_text = f"because handler {view.handler} raised {last_attempt.error}"
     elif view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE:
-        cause_text = (
-            f"but {details.target} may have processed it" if view.destination else "but it may have taken effect"
-        )
+        risk = f"{details.target} may have processed it" if view.destination else "it may have taken effect"
+        cause_text = "after it had partly run" if view.ambiguity == Ambiguity.CHECKPOINT else f"but {risk}"
     else:
         cause_text = (
             f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status, view.handler)}"

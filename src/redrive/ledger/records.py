@@ -84,7 +84,9 @@ class DeliveryView(Record):
     last_location: str | None = None
     """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
+    ``idempotent``.
+    """
     throttled: int = 0
     """Number of requests in this generation that were throttled and so are not counted in ``attempt``."""
     lock: str | None = None
@@ -268,7 +270,9 @@ class DeadLetterView(Record):
     last_location: str | None = None
     """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
+    ``idempotent``.
+    """
     key: str = ""
     """The job's idempotency key, or the ID that the event was published with."""
     lock: str | None = None

@@ -15,11 +15,12 @@ from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get,
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
-from redrive.domain.effect import EffectVerdict, only_raised_unlisted
+from redrive.domain.effect import Ambiguity, EffectVerdict, only_raised_unlisted
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
 from redrive.domain.policy import Policy
+from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
@@ -39,7 +40,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import lock_dead_letters
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import export
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.export import ExportPage
@@ -85,6 +86,8 @@ class DiscardPreview:
     """The delivery ID for each of ``numbers``. The REST API does not return them."""
     event_types: Mapping[str, int] = field(default_factory=dict, hash=False)
     """``count`` by event type, without the jobs that have none."""
+    checkpoints: int = 0
+    """Number of the jobs that have saved a checkpoint."""
 
 
 class DeadLetters:
@@ -358,7 +361,8 @@ class DeadLetters:
 
         The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
         original delivery's destination. The new delivery inherits the original's options, lock, position in its
-        sequence and role in a batch. A correction with an unchanged payload counts as a replay.
+        sequence and role in a batch. A correction with an unchanged payload counts as a replay. A job starts from the
+        beginning, without its checkpoint.
 
         Args:
             delivery_id: ID of the dead-lettered delivery.
@@ -397,11 +401,13 @@ class DeadLetters:
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not may_repeat):
                 allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
                 close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
+                risk = "a corrected delivery gets a new ID, so the receiver cannot deduplicate it"
+                if view.ambiguity == Ambiguity.CHECKPOINT:
+                    risk = CHECKPOINT_DROPPED
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
-                    hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
-                    + (close_hint if applied else allow_hint),
+                    hint=f"{risk}; {close_hint if applied else allow_hint}",
                 )
             new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
             new_seq = timeline.resolve_seq(tx, new_delivery_id)
@@ -494,7 +500,10 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
     selection, tenants, event_types = restrict_selection(tx, selection, actor), Counter[str](), Counter[str]()
     numbers_by_seq: dict[int, int] = {}
     digest_entries: list[tuple[str, int, bool]] = []
+    checkpoints = 0
     for page in selected_pages(tx, selection, actor):
+        if job_seqs := [seq for seq, dead_letter in page if not dead_letter.event_type]:
+            checkpoints += tx.rows(sql("checkpoint_count"), (int_array(tx, job_seqs),))[0][0]
         event_types.update(dead_letter.event_type for _, dead_letter in page if dead_letter.event_type)
         for seq, dead_letter in page:
             tenants[dead_letter.tenant] += 1
@@ -520,6 +529,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
         tenants=dict(tenants.most_common()),
         deliveries=delivery_ids,
         event_types=dict(event_types.most_common()),
+        checkpoints=checkpoints,
     )
 
 

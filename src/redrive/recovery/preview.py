@@ -591,8 +591,10 @@ class PreviewBuilder:
             self.ambiguities[str(dead_letter.ambiguity)] += 1
         group_counts["again"] += 1
         group_counts["in_doubt"] += in_doubt
-        self.dead_letters.append((dead_letter.number, seq, in_doubt))
-        self.named.append((dead_letter.delivery, dead_letter.generation, in_doubt))
+        # The stored flag calls the confirm function, which could mistake a partly finished job for a finished one.
+        is_unknown = in_doubt and dead_letter.ambiguity != Ambiguity.CHECKPOINT
+        self.dead_letters.append((dead_letter.number, seq, is_unknown))
+        self.named.append((dead_letter.delivery, dead_letter.generation, is_unknown))
         self.returning += dead_letter.generation > 0 or facts.generation > 0
         self.causes.setdefault(dead_letter.cause)
         self.handlers.setdefault(dead_letter.destination, set()).add(dead_letter.handler)

@@ -114,14 +114,24 @@ class DiscardPreviewResponse:
     approver: str | None = None
     tenants: Mapping[str, int] = field(default_factory=dict)
     event_types: Mapping[str, int] = field(default_factory=dict)
+    checkpoints: int = 0
+
+
+def _preview_response(preview: DiscardPreview) -> DiscardPreviewResponse:
+    return DiscardPreviewResponse(
+        preview.count,
+        preview.digest,
+        preview.needs_approval,
+        preview.approver,
+        preview.tenants,
+        preview.event_types,
+        preview.checkpoints,
+    )
 
 
 def preview_discard(caller: Caller, given: DeadLetterFilterParams) -> DiscardPreviewResponse:
     """Count the dead letters that a discard would close, without changing anything."""
-    preview = caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor)
-    return DiscardPreviewResponse(
-        preview.count, preview.digest, preview.needs_approval, preview.approver, preview.tenants, preview.event_types
-    )
+    return _preview_response(caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,14 +148,7 @@ def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewRes
     approval = caller.app.dead_letters.approve_discard(
         dead_letters, reason=given.reason, actor=caller.actor, seen=preview
     )
-    return DiscardPreviewResponse(
-        approval.count,
-        approval.digest,
-        approval.needs_approval,
-        approval.approver,
-        approval.tenants,
-        approval.event_types,
-    )
+    return _preview_response(approval)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,6 +21,7 @@ from redrive.domain.effect import EffectVerdict, only_raised_unlisted
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
+from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, Conflict, NotFound
 from redrive.ledger.queries.ambiguity import attempt_evidence
@@ -349,6 +350,8 @@ def correct(
         dead_letters = session.backend().dead_letters
         return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
 
+    if dead_delivery.event_type is None and session.out.is_table:
+        _warn_about_checkpoint(session, dead_delivery)
     if dry_run:
         if dead_delivery.event_type is None:
             check_change(submit)
@@ -360,6 +363,14 @@ def correct(
     else:
         session.out.document({"delivery": new_delivery_id, "corrects": delivery, "dry_run": False})
     return 0
+
+
+def _warn_about_checkpoint(session: CliSession, view: DeliveryView) -> None:
+    """Warn if a correction would drop a dead letter's checkpoint."""
+    from redrive.recovery.preview import Selection
+
+    if session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor).checkpoints:
+        session.out.warn(CHECKPOINT_DROPPED)
 
 
 def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settled: bool) -> None:

@@ -108,6 +108,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
     EffectVerdict.IN_DOUBT: "in doubt: it may have taken effect",
     EffectVerdict.APPLIED: "applied: it took effect",
     Ambiguity.IDEMPOTENT: "safe: the handler is idempotent",
+    Ambiguity.CHECKPOINT: "partly run: a replay continues from its checkpoint",
     Ambiguity.ERROR_RESPONSE: "probably safe: the receiver returned an error",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
@@ -233,7 +234,8 @@ def show_preview(
     """
     output = session.out
     error_responses = found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)
-    has_risk = found.in_doubt > error_responses  # error responses alone get a note instead of a warning
+    in_doubt = found.in_doubt - found.ambiguities.get(Ambiguity.CHECKPOINT, 0)
+    has_risk = in_doubt > error_responses  # error responses alone get a note instead of a warning
     _show_selection(session, found, how.rate, handler, has_risk=has_risk, is_starting=is_starting)
     if found.to is not None and found.selected:
         output.note(
@@ -243,7 +245,7 @@ def show_preview(
     safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
         output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
-    elif unsafe_count := found.in_doubt - found.retryable - max(safe_count, error_responses):
+    elif unsafe_count := in_doubt - found.retryable - max(safe_count, error_responses):
         risk = "receivers that do not deduplicate by webhook-id may process these twice"
         if not all(found.event_types):  # jobs have no event type
             risk = "a replay may repeat their side effects"

@@ -10,8 +10,10 @@ from redrive.console.access import MAX_FORM_BYTES
 from redrive.console.request_context import UserContext
 from redrive.domain.message import CONTENT_TYPE, decode
 from redrive.domain.payload import parse_json_bytes
-from redrive.errors import InvalidInput
+from redrive.domain.recovery import CHECKPOINT_DROPPED
+from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import DeliveryView
+from redrive.recovery.preview import Selection
 
 
 def _get_delivery(visit: UserContext) -> DeliveryView:
@@ -25,10 +27,26 @@ def _is_message(view: DeliveryView) -> bool:
     return view.event_type is None and view.content_type == CONTENT_TYPE
 
 
+def _checkpoint_warning(visit: UserContext, view: DeliveryView) -> str | None:
+    """Return a warning if a correction would drop a dead letter's checkpoint."""
+    try:
+        preview = visit.app.dead_letters.preview(Selection(deliveries=(view.id,)), actor=visit.actor)
+    except (Forbidden, NotFound):  # no correction is possible
+        return None
+    return CHECKPOINT_DROPPED if preview.checkpoints else None
+
+
 def show(visit: UserContext) -> Response:
     """Render the form. The original payload is loaded only on request, because viewing it is audited."""
     view = _get_delivery(visit)
-    return visit.page("correction.html", "deliveries", "Correct the payload", view=view, is_message=_is_message(view))
+    return visit.page(
+        "correction.html",
+        "deliveries",
+        "Correct the payload",
+        view=view,
+        is_message=_is_message(view),
+        checkpoint_warning=_checkpoint_warning(visit, view) if view.event_type is None else None,
+    )
 
 
 def submit(visit: UserContext) -> Response:

@@ -253,6 +253,8 @@ def replay_safety(view: DeliveryView, policy: Policy, repeats: int) -> str:
     exclusion = exclusion_reason(ReplayEligibility(view.effect, 0), policy)
     if exclusion is ExclusionReason.APPLIED:
         return "no"
+    if view.ambiguity == Ambiguity.CHECKPOINT:
+        return "yes"
     needs_check = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
     return "ask" if needs_check or exclusion is ExclusionReason.IN_DOUBT else "yes"
 

@@ -80,13 +80,16 @@ def check_duplicate_risk(
     ``seen_at`` is the time of the preview, and ``retryable`` is its field of that name.
     """
     unknown_groups = [group for group in groups if group.in_doubt]
+    checkpointed = ambiguities.get(Ambiguity.CHECKPOINT, 0)
     destination_ids, unknown_count = (
         {group.destination for group in unknown_groups},
-        sum(group.in_doubt for group in unknown_groups) - retryable,
+        sum(group.in_doubt for group in unknown_groups) - retryable - checkpointed,
     )
     if not unknown_count and retryable:
         message = "Earlier attempts may have partly run, but no result was lost"
         return PreflightCheck("unsure", "off", "Same risk as a retry", message)
+    if not unknown_count and checkpointed:
+        return PreflightCheck("yes", "ok", f"{checkpointed:,} partly run", "A replay continues from the checkpoint")
     if not unknown_count and Ambiguity.IDEMPOTENT in ambiguities:
         return PreflightCheck("yes", "ok", "Safe to run again", capitalize_first(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
     if not unknown_count:

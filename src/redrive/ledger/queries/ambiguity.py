@@ -56,10 +56,10 @@ class EffectAssessment(NamedTuple):
 
     @property
     def needs_warning(self) -> bool:
-        """Whether to warn before an automatic retry. An outage of plain 503 responses needs no warning."""
+        """Whether to warn before an automatic retry. Plain 503 responses and checkpoints need no warning."""
         if self.ambiguity is Ambiguity.ERROR_RESPONSE:
             return not is_only_unavailable(self.attempts)
-        return self.ambiguous
+        return self.ambiguous and self.ambiguity is not Ambiguity.CHECKPOINT
 
 
 def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:

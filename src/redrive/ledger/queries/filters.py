@@ -102,6 +102,7 @@ def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.Colum
             candidate.c.category == Category.HANDLER_ERROR.value,
         ),
         candidate.c.status.in_(sorted(AMBIGUOUS_STATUSES - GATEWAY_STATUSES)),
+        sa.and_(candidate.c.category == Category.SHUTDOWN.value, _has_flag(candidate, Flag.SNOOZED)),
     )
     d, declared = schema.delivery.alias("owner"), schema.idempotent_handler
     handler = sa.select(d.c.handler).where(d.c.seq == candidate.c.seq).correlate_except(d).scalar_subquery()

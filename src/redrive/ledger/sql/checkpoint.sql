@@ -15,6 +15,13 @@ RETURNING seq
 -- $1 seq
 SELECT value FROM {schema}.job_checkpoint WHERE seq = $1::bigint
 
+-- name: checkpoint_count (postgres)
+-- $1 seqs
+SELECT count(seq) FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
+
+-- name: checkpoint_count (sqlite)
+SELECT count(seq) FROM job_checkpoint WHERE seq IN (SELECT value FROM json_each(?1))
+
 -- name: purge_checkpoint (postgres)
 -- $1 seqs
 DELETE FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
