@@ -118,8 +118,8 @@ class EngineBinding(HandlerRegistry):
         engines: dict[str, object] = {} if self._bound_engine is None else {BOUND_DATABASE: self._bound_engine}
         db = getattr(self._flask_app, "extensions", {}).get("sqlalchemy")
         # The public ``db.engines`` needs a context, whose end would run the application's teardown functions.
-        if (engine := getattr(db, "_app_engines", {}).get(self._flask_app, {}).get(None)) is not None:
-            engines["Flask-SQLAlchemy database"] = engine
+        for key, engine in getattr(db, "_app_engines", {}).get(self._flask_app, {}).items():
+            engines["Flask-SQLAlchemy database" if key is None else f"Flask-SQLAlchemy bind {key!r}"] = engine
         if not engines:
             return {}
         from redrive.config.sqlalchemy_engine import locate_database

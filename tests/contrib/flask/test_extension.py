@@ -11,6 +11,7 @@ from flask import Flask, current_app, g, has_app_context
 from redrive import Permanent, Redrive, WorkerSettings
 from redrive.contrib.flask import FlaskRedrive
 from redrive.errors import ConfigError, RedriveError
+from redrive.runtime.parent_check import check_parent, child_environment
 from redrive.testing import Sandbox
 
 pytestmark = pytest.mark.slow
@@ -45,6 +46,22 @@ def test_database_that_is_configured_later_is_bound(shop):
     shop.db.init_app(app)
     with app.app_context():
         assert shop.jobs.url.endswith("/shop.db")
+
+
+def test_child_with_a_different_bind_is_refused(shop, monkeypatch):
+    def configure(billing):
+        app = Flask("shop")
+        app.config.update(SQLALCHEMY_DATABASE_URI="sqlite:///shop.db", SQLALCHEMY_BINDS={"billing": billing})
+        shop.db.init_app(app)
+        shop.flask_redrive.init_app(app)
+        return shop.jobs
+
+    ((name, value),) = child_environment(configure("sqlite:///a.db")).items()
+    monkeypatch.setenv(name, value)
+    check_parent(configure("sqlite:///a.db"))
+    monkeypatch.setenv(name, value)
+    with pytest.raises(ConfigError, match="billing"):
+        check_parent(configure("sqlite:///b.db"))
 
 
 @pytest.mark.promise("job-flask-contexts")
