@@ -283,6 +283,29 @@ def test_tenant_weights_apply_under_a_shared_rate_limit(queue: QueueHarness) -> 
     assert counts["b"] == pytest.approx(counts["c"], abs=2), counts
 
 
+@pytest.mark.promise("weights-are-served")
+@pytest.mark.parametrize("claim_size", [1, 10])
+@pytest.mark.parametrize("kind", [GateKind.HANDLER, GateKind.DESTINATION], ids=["handler", "destination"])
+@pytest.mark.parametrize("limit", [{"concurrency": 1}, {"rate": "10/s", "burst": 1}], ids=["concurrency", "rate"])
+@pytest.mark.full_except("sqlite-concurrency-handler-10", "postgres-concurrency-handler-10")
+def test_empty_claims_at_a_shared_limit_do_not_change_the_tenants_turns(
+    queue: QueueHarness, limit: dict[str, Any], kind: GateKind, claim_size: int
+) -> None:
+    """A worker with free slots also claims while the limit is exhausted, which can be in the middle of a turn."""
+    for name in "abc":
+        queue.add(12, tenant=name, destination="job")
+    queue.limit(GateKind.TENANT, "a", weight=3)
+    queue.limit(kind, "job", **limit)
+    served: list[Lease] = []
+    for _ in range(10):
+        leases = queue.claim(claim_size).leases
+        assert queue.claim(claim_size).leases == []
+        queue.end(leases)
+        queue.desk.pass_time(100_000)
+        served += leases
+    assert tenants(served) == {"a": 6, "b": 2, "c": 2}
+
+
 def test_rate_limited_destination_does_not_block_other_work(queue: QueueHarness) -> None:
     for number in range(20):
         queue.add(20, tenant=f"s{number}", destination="slow")

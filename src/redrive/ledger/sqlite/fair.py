@@ -274,6 +274,7 @@ class FairSelection:
             False,
             self._examined_count + self._max_examined - MAX_EXTRA_STEPS // 2,
         )
+        must_advance = False
         min_quota = max(1, needed // (LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE))
         for step, (shares, is_last_batch) in enumerate(self._tenant_batches(line, start_share, scan_size, min_quota)):
             if not (is_last_batch or turn_left or self._has_limits or self.seqs):
@@ -325,9 +326,10 @@ class FairSelection:
             if len(self.seqs) >= target or self.limits.bar is not None:
                 break
             if self._examined_count >= examine_limit and not is_last_batch:
-                has_unvisited = True
+                has_unvisited = must_advance = True
                 break
-        if cursor is not None:
+        # Selecting nothing, as at a full shared limit, must not end or renew a turn, unless the search was cut short.
+        if cursor is not None and (must_advance or target - len(self.seqs) < needed):
             self._rotation.at[line] = cursor
         return has_unvisited
 

@@ -241,6 +241,11 @@ BEGIN
       EXIT;
     END IF;
   END LOOP;
+  -- A full round that selected nothing, as at a full shared limit, keeps an unfinished turn. Its cursor would stop just
+  -- before that tenant, and give it a whole new turn.
+  IF left_over > 0 AND rest = quota AND step.circle THEN
+    RETURN;
+  END IF;
   IF last_share IS NOT NULL THEN
     c.tenant_cursors := c.tenant_cursors || jsonb_build_array(jsonb_build_array(of_route, of_lane, last_share, last_left));
   END IF;
