@@ -221,6 +221,43 @@ def test_limit_is_named_between_two_attempts(harness, queue, limits, limit, hand
     assert str(template) not in insight.why(tenant="default").text
 
 
+@pytest.mark.parametrize(
+    ("rate", "interval_us", "grace_us"), [("2/s", 500_000, 500_000), ("1/min", MINUTE, SECOND)], ids=["fast", "slow"]
+)
+def test_oldest_due_age_omits_a_paced_backlog_until_a_token_stays_unused(
+    harness, queue, limits, rate, interval_us, grace_us
+):
+    limits.set(EACH_TENANT, rate=rate)
+    add(queue, 6, "acme")
+    harness.pass_time(30 * SECOND)
+    assert len(queue.take()) == 1
+
+    def due():
+        view = harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now))
+        return view.startable, view.oldest_due_us
+
+    harness.pass_time(interval_us + grace_us - 1000)
+    assert due() == (Count(1), None)
+    harness.pass_time(2000)
+    assert due() == (Count(1), pytest.approx(30 * SECOND + interval_us + grace_us, abs=10_000))
+
+
+@pytest.mark.parametrize("name", ["*", "acme"], ids=["inherited", "named"])
+@pytest.mark.parametrize(
+    ("limit", "kept_back"),
+    [({"concurrency": 1}, 0), ({"rate": "2/s"}, 0), ({"rate": "1/min"}, 5)],
+    ids=["concurrency", "fast-rate", "slow-rate"],
+)
+@pytest.mark.full_except("sqlite-concurrency-inherited", "sqlite-fast-rate-inherited")
+def test_only_a_wait_of_over_a_second_for_a_token_counts_as_kept_back(harness, queue, limits, name, limit, kept_back):
+    limits.set(Gate.for_tenant(name), **limit)
+    add(queue, 6, "acme")
+    assert len(claim_all(queue)) == 1
+    view = harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now))
+    assert (view.due, view.kept_back, view.startable) == (Count(5 - kept_back), Count(kept_back), Count(0))
+    assert (view.oldest_due_us is None) == (name == "*" or kept_back > 0)
+
+
 def test_expiry_behind_an_inherited_limit_is_an_incident(harness, queue, limits):
     limits.set(EACH_TENANT, rate="1/d")
     for key in "abc":

@@ -69,14 +69,15 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
 FROM {schema}.gate g WHERE g.blocked_until > $1::bigint OR g.breaker <> 0 ORDER BY g.kind, g.name
 
 -- name: gate_capacities
--- The columns that decide how many attempts each gate allows, except for idle inherited ones. $1 now
+-- The columns that decide how many attempts each gate allows, except for idle inherited ones. A busy rate limit's bucket
+-- is also full until the next claim, so it counts as idle only after one more interval, or at most a second. $1 now
 SELECT g.kind, g.name, g.origin, g.exempt, g.interval_ns, g.burst, g.tat_ns, g.breaker,
        greatest(g.paused_until, g.blocked_until, CASE WHEN g.breaker <> 0 THEN g.breaker_until ELSE 0 END),
        CASE WHEN g.concurrency IS NOT NULL THEN g.concurrency - (
          SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
          WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1) END
 FROM {schema}.gate g
-WHERE coalesce(g.origin, '') <> 'inherited' OR g.tat_ns > $1::bigint * 1000
+WHERE coalesce(g.origin, '') <> 'inherited' OR g.tat_ns > $1::bigint * 1000 - least(g.interval_ns, 1000000000)
    OR (SELECT 1 FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
        WHERE p.gate = g.gate AND s.fence = p.fence AND s.disposition + 0 = 1 LIMIT 1) IS NOT NULL
 
