@@ -30,8 +30,6 @@ from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_o
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
-from redrive.webhooks.service_options import parse_services
-from redrive.webhooks.services import DeclaredServices
 
 ACME = Gate(GateKind.TENANT, "acme")
 CASES = {}
@@ -118,18 +116,6 @@ def keep_expired_archives(world):
     install_a_policy(world)
     overdue = OverdueErasure("notes", "records", "destination notes", 20, world.app.ledger.estimate())
     record_overdue(world.app.ledger, "notes", [("all", overdue)])
-
-
-@case("services_differ", "incident", 0, None, None)
-def roll_back_a_declaration(world):
-    later = parse_services({"jobs": {"url": "http://127.0.0.1/", "secret": "env:CRM_SECRET", "job_types": "jobs.**"}})
-    old, new = (DeclaredServices(world.app.ledger, table, world.app.address_policy) for table in ({}, later))
-    for services in (old, new):
-        services.apply()
-        world.wait(1)
-    world.desk.change("UPDATE @maintenance SET ran_at = ran_at - ? WHERE job LIKE ?", HOUR, "services %")
-    old.record_use()
-    Path("redrive.toml").write_text("[services]")
 
 
 @case("rows_remain", "incident", 0, None, None, clears=False)
@@ -232,15 +218,22 @@ def world(request, tmp_path, monkeypatch):
         yield instance
 
 
+REPORTED_CODES = [code for code in BlockerCode if code is not BlockerCode.SERVICES_DIFFER]
+
+
 def test_every_cause_has_a_case():
-    assert CASES.keys() == set(BlockerCode)
+    assert CASES.keys() == set(REPORTED_CODES)
 
 
 @pytest.mark.slow
 @pytest.mark.promise("blockers-everywhere")
-@pytest.mark.full_except(*(f"sqlite-{code}" for code in BlockerCode), "postgres-sequence_stopped", "postgres-hanging")
+@pytest.mark.full_except(
+    *(f"sqlite-{code}" for code in REPORTED_CODES), "postgres-sequence_stopped", "postgres-hanging"
+)
 @pytest.mark.parametrize(
-    "code", [pytest.param(code, marks=[pytest.mark.repairs] * (code == "unreachable")) for code in BlockerCode], ids=str
+    "code",
+    [pytest.param(code, marks=[pytest.mark.repairs] * (code == "unreachable")) for code in REPORTED_CODES],
+    ids=str,
 )
 def test_cause_appears_on_every_surface_and_its_command_works(world: World, code):
     expected, app, connection = CASES[code], world.app, world.options

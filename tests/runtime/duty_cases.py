@@ -24,6 +24,7 @@ from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock, Sandbox
+from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.settings import DestinationSettings
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.pool_routes import PoolRoutes
@@ -284,6 +285,15 @@ def erasures(scene):
     return scene.has("tenant_erasure WHERE finished_at IS NOT NULL")
 
 
+def services(scene):
+    app = scene.open()
+    app._services = parse_services(
+        {"jobs": {"url": "http://127.0.0.1/", "secret": "env:SECRET", "job_types": "jobs.**"}}
+    )
+    scene.monkeypatch.setattr("redrive.runtime.runner._apply_services", lambda services: None)
+    return scene.has("destination")
+
+
 class Case(NamedTuple):
     arrange: Callable
     """Leaves work for the duty, and returns a function that tells whether it has been done."""
@@ -308,6 +318,7 @@ CASES = {
     DutyKind.BREAKERS: Case(breakers, False),
     DutyKind.DISABLING: Case(disabling, True),
     DutyKind.ENDPOINTS: Case(endpoints, False),
+    DutyKind.SERVICES: Case(services, False),
     DutyKind.HOLDS: Case(holds, False),
     DutyKind.LIMITS: Case(limits, False),
     DutyKind.FAILURES: Case(failures, False),

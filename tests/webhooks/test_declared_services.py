@@ -122,20 +122,19 @@ def test_job_type_has_a_limit_for_each_tenant(saas, cli):
     assert sorted(received(saas)) == ["jobs.a"] * 2 + ["jobs.b"] * 4
 
 
-def test_restart_and_older_file_change_nothing_until_a_rollback_is_forced(saas, cli, monkeypatch):
+def test_restart_changes_nothing_and_an_earlier_file_applies_again(saas, cli, monkeypatch):
     newer = JOBS + "max_attempts = 3\nconcurrency = 4\n" + JOBS.replace("jobs", "mail")
     cli(JOBS)
     cli(newer)
     audit = list(saas.app.audit.export())
     assert "warning" not in cli(newer).err + cli("").err
-    assert "--force-services" in cli(JOBS).err
     assert [item["state"] for item in findings(cli, JOBS)] == ["warning"]
     with monkeypatch.context() as patch:
         patch.delenv("JOBS_URL")
         assert "JOBS_URL" in cli(JOBS + "timeout = 1").err
-    cli(JOBS, "init --force-services --dry-run")
+    cli(JOBS, "init --dry-run")
     assert (list(saas.app.audit.export()), budget(saas, "jobs.a")) == (audit, 3)
-    cli(JOBS, "init --force-services")
+    cli(JOBS)
     assert budget(saas, "jobs.a") == 24
 
 
@@ -154,22 +153,37 @@ def test_differences_are_named_without_secrets(saas, cli, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setenv("JOBS_URL", saas.hooks.url("/t0ken"))
         applied = cli(JOBS + 'types."jobs.a".timeout = "5m"').err
-    for text in (applied, cli(JOBS).err, findings(cli, JOBS)[0]["value"]):
+    for text in (applied, findings(cli, JOBS)[0]["value"], cli(JOBS).err):
         assert [part in text for part in ("url", '"jobs.a".timeout', "5m")] == [True] * 3
         assert [part in text for part in ("t0ken", SECRET, "max_attempts")] == [False] * 3
 
 
-def test_rollback_is_an_incident_once_no_worker_has_the_later_declaration(saas, cli):
-    def blockers(text, after):
-        saas.app._services = parse(text)
-        saas.work(after)
-        return [(blocker.code, blocker.severity) for blocker in saas.app.insight.health().blockers]
+@pytest.mark.promise("services-rollback")
+def test_declaration_applies_with_its_first_worker_and_whenever_all_workers_have_it(saas, cli):
+    def budget_after(seconds, *running):
+        for max_attempts in running:
+            saas.app._services = parse(JOBS + f"max_attempts = {max_attempts}")
+            saas.work(seconds)
+        return budget(saas, "jobs.a")
 
-    later = JOBS + "timeout = 5"
-    assert blockers(JOBS, 600) == blockers(later, 1) == blockers(later, 3600) == blockers(JOBS, 300) == []
-    assert blockers(JOBS, 360) == [("services_differ", "incident")]
-    assert saas.app.insight.health(tenant="acme").healthy
-    assert blockers(later, 1) == []
+    assert budget_after(1, 3) == 3
+    assert budget_after(1, 5) == 5  # a deploy begins
+    assert budget_after(10, 3, 5, 3, 5, 3) == 5  # earlier workers run and restart meanwhile
+    assert budget_after(10, 3, 3, 3) == 3  # the deploy is rolled back
+    assert budget_after(10, 5) == 5
+    assert saas.app.insight.health().healthy
+
+
+def test_forced_declaration_applies_while_workers_disagree(saas, cli):
+    earlier, later = JOBS + "max_attempts = 3", JOBS + "max_attempts = 5"
+    for text in (earlier, later):
+        saas.app._services = parse(text)
+        saas.work()
+    assert "disagree" in cli(earlier).err
+    assert budget(saas, "jobs.a") == 5
+    cli(earlier, "init --force-services")
+    assert budget(saas, "jobs.a") == 3
+    assert "restart" in cli(JOBS).err
 
 
 PAGE = 200, {"content-type": "text/html"}, b"<!DOCTYPE html><html><body>Organisation jobs</body></html>"

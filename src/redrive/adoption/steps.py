@@ -22,7 +22,7 @@ from redrive.ledger.tables import batches, destinations, redrives
 from redrive.ledger.tx import Tx
 from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.steps import set_state
-from redrive.webhooks.services import forget_applied
+from redrive.webhooks.job_deaths import update_subscribers
 
 T = TypeVar("T")
 PAGE_SIZE: Final = 2000
@@ -104,7 +104,7 @@ def remove_destinations(adoption: Adoption) -> None:
         ]
         prefer_index_scans(tx)
         destinations.remove_many(tx, now, renamed, adoption.reason)
-        forget_applied(tx)  # the copy's own configuration declares its services anew
+        update_subscribers(tx, now)
 
     adoption.write(remove)
 

@@ -46,7 +46,6 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.SCHEDULE_STUCK,
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
-    BlockerCode.SERVICES_DIFFER,
     _SURGE,
 )
 

@@ -20,7 +20,7 @@ from redrive.ledger.tx import Tx
 
 _MAX_MESSAGE: Final = 200
 _FAILURES: Final = (BlockerCode.FAILING, BlockerCode.DEAD_LETTERS, BlockerCode.SEQUENCE_STOPPED, "surge")
-_WORKER_FAULTS: Final = (BlockerCode.NO_WORKER, BlockerCode.UNSERVED, BlockerCode.SERVICES_DIFFER)
+_WORKER_FAULTS: Final = (BlockerCode.NO_WORKER, BlockerCode.UNSERVED)
 _FILTER_OPTIONS: Final = {f"--{parameter.name}": parameter.name for parameter in PARAMETERS}
 
 

@@ -17,7 +17,6 @@ _MAX_IDLE_PAUSES: Final = 10
 """Number of pauses that are listed although no work was found behind them."""
 _CONDITIONS: Final = {
     BlockerCode.FAILING: "failing",
-    BlockerCode.SERVICES_DIFFER: "misconfigured",
     BlockerCode.SLOWED: "slowed",
     BlockerCode.OVERLOAD: "overloaded",
     BlockerCode.DISABLED: "partly held",

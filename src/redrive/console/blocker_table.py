@@ -20,7 +20,6 @@ _TITLES: Final = {
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
     BlockerCode.SCHEDULE_STUCK: "{} has been missing its scheduled runs",
     BlockerCode.UNSENT: "{} has been missing events that were meant for it",
-    BlockerCode.SERVICES_DIFFER: "The workers’ services have differed from those in effect",
     BlockerCode.ROWS_REMAIN: "{} has been leaving expired rows",
     BlockerCode.SWEEP_REFUSED: "{} has been unable to sweep",
     BlockerCode.PAUSED: "{} has been paused",

@@ -145,6 +145,10 @@ IMPORT_CATEGORIES: Final = frozenset(
     }
 )
 """The categories of failures that occurred in another system."""
+NO_CONNECTION: Final = frozenset(
+    {Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT}
+)
+"""The categories of requests for which no connection was made."""
 FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.DNS: "failed DNS resolution",
     Category.CONNECT: "was unreachable",
@@ -183,7 +187,7 @@ class Flag(enum.IntFlag):
     RULED_OUT = 32
     """A confirm function found that no earlier attempt took effect; then the attempt itself ran."""
     TOLD_TO_WAIT = 64
-    """The attempt was throttled or paused. It does not count, and the next attempt reuses its number."""
+    """The attempt was throttled, paused or unable to connect to a service. The next attempt reuses its number."""
     SNOOZED = 128
     """The handler signalled ``Snooze``, or stopped at a new checkpoint. Always combined with ``TOLD_TO_WAIT``."""
     FINAL = 256
@@ -231,6 +235,8 @@ class Outcome:
     """The exception's frames, encoded by :func:`redrive.domain.stack.encode_stack`."""
     is_outage: bool = False
     """Whether a service that reports its jobs' outcomes was unavailable, as during a deploy."""
+    may_be_running: bool = False
+    """Whether a service may still run the job for ``retry_after_us``. The policy does not cap that wait."""
     exception_text: ExceptionText | None = field(default=None, repr=False, compare=False)
     """The details that a text log adds to the failure's line."""
 

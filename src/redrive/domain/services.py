@@ -20,6 +20,8 @@ DEFAULT_TIMEOUT_S: Final = 30.0
 """A job type with a longer timeout is a long type, which gets only a share of its service's concurrency by default."""
 STILL_RUNNING: Final = 409
 """The status of a delay that means that an earlier attempt is still running. No other delay is stored with a status."""
+GATEWAY_TIMEOUTS: Final = (504, 524)
+"""The statuses with which a proxy stops waiting for a job that may still be running. 524 is Cloudflare's."""
 WRONG_SUCCESS_ADVICE: Final = (
     "Check the service's URL: a web page (HTML), or a status other than success_status, is not a finished job. "
     "If the job did run, correct success_status or set allow_html = true in redrive.toml"

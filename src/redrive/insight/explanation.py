@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, is_http_job, runs_user_code
-from redrive.domain.outcome import FAILURE_TEXT, Category
+from redrive.domain.outcome import FAILURE_TEXT, NO_CONNECTION, Category
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.services import STILL_RUNNING, is_wrong_success
 from redrive.domain.text import plural
@@ -178,7 +178,8 @@ def request_count(view: DeliveryView) -> str:
         return ""
     if runs_user_code(view.handler):
         return f" ({plural(view.attempt + view.throttled, 'run')}, {view.throttled:,} snoozed or postponed)"
-    return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} throttled)"
+    reason = "throttled or not sent" if view.last_category in NO_CONNECTION else "throttled"
+    return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} {reason})"
 
 
 def _format_time(us: int, now: int) -> str:

@@ -65,11 +65,12 @@ def _expressions(file_name: str) -> dict[str, str]:
 def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
     """Load the statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a duplicate name."""
     statements: dict[str, str] = {}
+    expressions = reason_expressions() | _expressions("expected_causes.sql") | _expressions("attempts.sql")
     for file in folder.iterdir():
         if not file.name.endswith(".sql"):
             continue
         source = file.read_text(encoding="utf-8")
-        for placeholder, expression in (reason_expressions() | _expressions("expected_causes.sql")).items():
+        for placeholder, expression in expressions.items():
             source = source.replace(placeholder, expression)
         parts = _HEADING.split(source)
         for name, only_dialect, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
@@ -34,7 +35,8 @@ from redrive.runtime.wakeup_repairer import WakeupRepairer
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
-from redrive.webhooks.services import DeclaredServices
+from redrive.webhooks.job_deaths import announce_deaths
+from redrive.webhooks.services import RENEW_S, DeclaredServices
 from redrive.worker.duties import IDLE, Duty, FunctionDuty
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
@@ -64,6 +66,7 @@ _LATE_PUBLISH_US: Final = 7 * DAY
 """Time after an erasure during which workers look for publishes that committed too late for it."""
 _PURGE_SLICE_S: Final = 0.05
 """Seconds after which a run of retention or of an erasure starts no further transaction."""
+_log = logging.getLogger("redrive.worker")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,8 @@ class DutyHost:
 
 def create_duties(app: Application, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
-    duties = [duty for duty in (*_job_duties(app, host), *_ledger_duties(app, host)) if duty.kind.roles & host.roles]
+    candidates = (*_job_duties(app, host), *_service_duties(app), *_ledger_duties(app, host))
+    duties = [duty for duty in candidates if duty.kind.roles & host.roles]
     return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
 
 
@@ -105,7 +109,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         ),
         _Endpoints(app),
         _Erasures(app),
-        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_destinations, app))),
+        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_deliveries, app))),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FailureCounter(ledger, FAILURES_INTERVAL_S),
         WakeupRepairer(ledger),
@@ -168,10 +172,18 @@ def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | Alert
     return replace(target, proxy=app.signing.proxy)
 
 
-def _reconcile_destinations(app: Application, stop: threading.Event) -> None:
+def _service_duties(app: Application) -> Iterator[Duty]:
     if app._services is not None:
-        DeclaredServices(app.ledger, app._services, app.address_policy).record_use()
-    _reconcile_deliveries(app, stop)
+        maintain = partial(_maintain_services, app, DeclaredServices(app.ledger, app._services, app.address_policy))
+        yield FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(maintain, reuse=True))
+
+
+def _maintain_services(app: Application, services: DeclaredServices, stop: threading.Event) -> bool:
+    """Keep the application's services in effect, and tell them about their dead jobs."""
+    has_announced = announce_deaths(app.ledger, app.publish_system_event, stop)
+    for change in services.apply(is_worker=True):
+        _log.warning("applied the configuration of service %s", change)  # info is hidden by default
+    return has_announced
 
 
 def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:

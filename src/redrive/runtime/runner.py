@@ -387,7 +387,7 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
 
 
 def _apply_services(services: DeclaredServices) -> None:
-    for change in services.apply():
+    for change in services.apply(is_worker=True):
         _log.warning("applied the configuration of service %s", change)  # info is hidden by default
     for finding in services.check():
         if finding.state != "ok":

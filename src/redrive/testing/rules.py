@@ -25,6 +25,8 @@ _FINAL_STATES: Final = {
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
 _LATE, _CONFIRMED, _POSTPONED, _SNOOZED = 1, 8, 64, 128
+_NO_CONNECTION: Final = ("dns", "connect", "tls", "proxy", "timeout_unsent")
+_GATEWAY_TIMEOUTS: Final = (504, 524)
 _DEFERRAL_US: Final = 1_000_000
 _BLOCKED_OFFSET_US: Final = 30_000_000_000_000_000
 """Added to the stored deadline while a lock or sequence blocks a delivery."""
@@ -252,10 +254,21 @@ class GuaranteeRules:
             (row for row in reschedules if row["generation"] == generation and row["fence"] < before_fence), None
         )
 
+    def _count_unconnected_before(self, attempt: LedgerRow) -> int:
+        """Count the earlier requests that lengthen the backoff after one that could not connect to a service."""
+        if not (attempt["flags"] & _POSTPONED and attempt["category"] in _NO_CONNECTION):
+            return 0
+        return sum(
+            (row["generation"], row["number"]) == (attempt["generation"], attempt["number"])
+            for row in self.by_fence
+            if row["fence"] < attempt["fence"] and row["category"] in _NO_CONNECTION
+        )
+
     def _check_delay(self, attempt: LedgerRow) -> Iterator[str]:
         """Report a retry delay outside the range that the policy's backoff, jitter and Retry-After allow."""
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
-        backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
+        exponent = attempt["number"] - 1 + self._count_unconnected_before(attempt)
+        backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** exponent
         capped_backoff = int(min(backoff, policy["cap"]))
         min_delay, max_delay = (
             max(int(capped_backoff * _JITTER[policy["jitter"]]), policy["floor"]),
@@ -269,6 +282,8 @@ class GuaranteeRules:
             retry_after = min(attempt["retry_after"], policy["retry_after_cap"])
             spread = 0 if policy["jitter"] == "none" else capped_backoff
             min_delay, max_delay = max(min_delay, retry_after), max(max_delay, retry_after + spread)
+            if attempt["status"] in _GATEWAY_TIMEOUTS:  # a service's job may still be running
+                max_delay = max(max_delay, attempt["retry_after"])
         delay = attempt["next_at"] - attempt["ended_at"]
         if not min_delay <= delay <= max_delay:
             yield f"attempt {attempt['number']} is followed by a wait of {delay} us, not {min_delay} to {max_delay}"

@@ -145,7 +145,7 @@ class DestinationCache:
         endpoint_policy: AddressPolicy | None = None,
     ) -> None:
         self.signing = signing or SigningConfig()
-        self._ledger = ledger
+        self.ledger = ledger
         self._address_policy = guard
         self._endpoint_addresses = EndpointAddresses(guard, endpoint_policy)
         self._clock = clock
@@ -267,17 +267,17 @@ class DestinationCache:
         with self._reading() as started_at:
             state = self._state
             if self._has_all(destination_ids) and (
-                (revision := await self._ledger.lookup(destinations.revision)) == state.revision
+                (revision := await self.ledger.lookup(destinations.revision)) == state.revision
             ):
                 update = _RegistryUpdate(revision=revision, state=state, records={})
             else:
-                update = await self._ledger.read(self._query(destination_ids))
+                update = await self.ledger.read(self._query(destination_ids))
         return self._apply(update, destination_ids, started_at)
 
     def _refresh_sync(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
         with self._reading() as started_at:
             # Schemas need no snapshot: they are read after the revision, so a change in between is read again.
-            read = self._ledger.read_sync if destination_ids else self._ledger.lookup_sync
+            read = self.ledger.read_sync if destination_ids else self.ledger.lookup_sync
             update = read(self._query(destination_ids))
         return self._apply(update, destination_ids, started_at)
 

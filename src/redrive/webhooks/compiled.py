@@ -125,6 +125,12 @@ class CompiledDestination:
             self._prepared_until = now + CACHE_TTL_S if self._secrets_can_change else inf
         return self._prepared
 
+    def timeout_s(self, event_type: str | None) -> float:
+        """Return the seconds that the receiver has to respond to an event of a type."""
+        service = self.destination.service
+        rule = None if service is None else service.rule_for(event_type)
+        return self.settings.timeouts.total if rule is None else rule.timeout_s
+
     def apply_type_rule(self, request: PreparedRequest, event_type: str | None) -> PreparedRequest:
         """Give a request the settings that its service declares for the job type, and return it."""
         service = self.destination.service

@@ -26,12 +26,14 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
+from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
 from redrive.webhooks.echoes import mask_echoes
+from redrive.webhooks.job_deaths import JOB_DEAD, add_job_payload
 from redrive.webhooks.job_envelope import wrap_job
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Fault, Observation, Response, TransportFailure
@@ -102,6 +104,7 @@ class WebhookHandler:
     - ``redrive-event-id``, ``redrive-event-type``: identify the event.
     - ``redrive-event-version``: the payload's version, if the event has one.
     - ``redrive-attempt`` (``generation.number``), ``redrive-attempt-id`` (unique per request): identify the attempt.
+    - ``redrive-timeout``: the seconds that a job has to respond. Only internal destinations get it.
 
     ``clock`` returns Unix time in microseconds, for signing and for Retry-After dates. Workers use the database
     server's clock if there is one, so that a skewed host clock does not make receivers reject signatures.
@@ -172,6 +175,8 @@ class WebhookHandler:
         if error_location is not None:
             _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, error_location)
             return _PAYLOAD_INVALID
+        if lease.event_type == JOB_DEAD and destination.destination.is_internal:
+            body = await self._catalog.ledger.read(partial(add_job_payload, lease, body))
         was_confirm_called = False
         try:
             if guard.on_unknown is OnUnknown.CONFIRM:
@@ -231,12 +236,13 @@ class WebhookHandler:
         if not guard.holds():
             return None
         hit("connect.before")
+        times_out_at = self._clock() + round(request.timeouts.total * SECOND)
         try:
             observation = await self._sender.send(request)
         except (_LeaseGone, Withdrawn):
             return None
         hit("send.after")
-        outcome = self._classify(lease, destination, observation, credentials)
+        outcome = self._classify(lease, destination, observation, credentials, times_out_at)
         if (
             destination.settings.excerpt
             and isinstance(observation, Response)
@@ -272,14 +278,21 @@ class WebhookHandler:
         return outcome
 
     def _classify(
-        self, lease: Lease, destination: CompiledDestination, observation: Observation, credentials: Sequence[bytes]
+        self,
+        lease: Lease,
+        destination: CompiledDestination,
+        observation: Observation,
+        credentials: Sequence[bytes],
+        times_out_at: int,
     ) -> Outcome:
         """Return the outcome of an exchange, and log an error that a job's service reports."""
         if not destination.settings.reports_outcomes:
             return destination.table.classify(observation, self._clock(), 0)
         credentials = [*destination.stored_values(), *credentials]
-        is_service = destination.destination.service is not None
-        outcome = classify_job(destination.table, observation, self._clock(), credentials, is_service=is_service)
+        is_service, now = destination.destination.service is not None, self._clock()
+        outcome = classify_job(
+            destination.table, observation, now, credentials, is_service=is_service, time_left_us=times_out_at - now
+        )
         if outcome.error is None:
             return outcome
         cause = outcome.error + (f" at {outcome.location}" if outcome.location else "")
@@ -341,6 +354,8 @@ class WebhookHandler:
             values.append(b"" if call is None else call.header)
         if (version := event_version_of(lease.options)) is not None:
             extra_headers = (*extra_headers, (b"redrive-event-version", b"%d" % version))
+        if destination.destination.is_internal:
+            extra_headers = (*extra_headers, (b"redrive-timeout", b"%g" % destination.timeout_s(lease.event_type)))
         request = template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
         return destination.apply_type_rule(request, lease.event_type)
 

@@ -14,9 +14,9 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.domain.gates import blocks_destination
-from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.outcome import NO_CONNECTION, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.redaction import redact
-from redrive.domain.services import STILL_RUNNING
+from redrive.domain.services import GATEWAY_TIMEOUTS, STILL_RUNNING
 from redrive.domain.signals import Permanent, Snooze
 from redrive.domain.stack import MAX_NAME, clean_name, encode_stack
 from redrive.domain.trace_text import location_in, parse_reported
@@ -41,12 +41,14 @@ def classify_job(
     credentials: Iterable[bytes] = (),
     *,
     is_service: bool = False,
+    time_left_us: int = 0,
 ) -> Outcome:
     """Return the outcome that a failed response reports. Retry one that reports none, because a proxy may have sent it.
 
     The request's ``credentials`` are masked in an error's message. From a declared service (``is_service``), a web page
     is not a success unless its status has an override. Its outcome is unknown, because a job can render one too.
-    Never raises.
+    A request to a declared service uses no attempt if no connection was made. After a gateway's timeout, the retry
+    waits for ``time_left_us``, the rest of the job's own timeout. Never raises.
     """
     outcome = table.classify(observation, now_us)
     if isinstance(observation, Response) and not 200 <= observation.status < 300:
@@ -59,6 +61,11 @@ def classify_job(
         if is_checked and is_web_page(observation):
             outcome = replace(outcome, kind=OutcomeKind.UNKNOWN, category=Category.BAD_RESPONSE)
     is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
+    if is_service and is_retried:
+        if outcome.category in NO_CONNECTION:
+            return replace(outcome, flags=outcome.flags | Flag.TOLD_TO_WAIT)
+        if outcome.status in GATEWAY_TIMEOUTS and time_left_us > (outcome.retry_after_us or 0):
+            outcome = replace(outcome, retry_after_us=time_left_us, may_be_running=True)
     is_busy = outcome.category is Category.TIMEOUT_SENT or blocks_destination(outcome)
     return replace(outcome, is_outage=True) if is_retried and not is_busy else outcome
 

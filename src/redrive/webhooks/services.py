@@ -1,8 +1,8 @@
 """Keeps internal destinations in step with the ``[services]`` table.
 
-The ledger remembers the digest of every table that it has applied, and applies each only once. A process that starts
-with an earlier table therefore cannot undo a later one. Applying a table never ends a destination or leaves a job type
-without one, because the previous version of the application may still publish it.
+A table applies when the first process with it starts, and whenever all running workers have it. A deploy and a rollback
+therefore work alike. Applying a table never ends a destination or leaves a job type without one, because another
+version of the application may still publish it.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.internal import NO_OWNER, delivery_handler
 from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
+from redrive.domain.units import SECOND
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger import features
 from redrive.ledger.base import Ledger
@@ -26,13 +27,13 @@ from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
 from redrive.ledger.limits import gates, service_limits
 from redrive.ledger.limits.gate_names import display_name
 from redrive.ledger.limits.gates import CONFIGURATION
-from redrive.ledger.maintenance.service_tables import APPLIED, IN_USE
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import destinations, event_type_uses
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.internal_settings import internal_settings, take_over_types, unsubscribe_command
+from redrive.webhooks.job_deaths import update_subscribers
 from redrive.webhooks.model import load
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
@@ -42,6 +43,11 @@ from redrive.webhooks.service_options import ServiceDeclaration, without_success
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
+RENEW_S: Final = 10.0
+"""Average seconds between a worker's reports of the table that it has."""
+_IN_USE_US: Final = 30 * SECOND
+_IN_USE: Final = "services in use "
+"""Precedes a table's digest in the name of a maintenance row."""
 _FORCE_COMMAND: Final = "redrive init --force-services"
 
 
@@ -59,28 +65,20 @@ class DeclaredServices:
         ]
         self._digest = hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()
 
-    def apply(self, *, force: bool = False, actor: str = CONFIGURATION) -> list[str]:
+    def apply(self, *, force: bool = False, actor: str = CONFIGURATION, is_worker: bool = False) -> list[str]:
         """Apply the declarations, and describe each changed service. :meth:`check` explains any others.
 
-        With ``force``, apply them even if they have been replaced, or if they take event types from tenants.
+        A worker repeats this call, which also reports its table as in use. With ``force``, apply the declarations
+        even if running workers disagree, or if they take event types from tenants.
         """
-        if not all(self._urls.values()) or (not force and self._ledger.read_sync(self._was_applied)):
+        if not all(self._urls.values()):
             return []
 
         def write(tx: Tx, now: int) -> list[str]:
-            tx.rows(sql("gates_lock"))  # serializes concurrent starts
-            if not force and self._was_applied(tx):
-                return []
-            for row in _internal_rows(tx).values():
-                tx.rows(sql("destination_lock"), (row.destination_id,))
-            limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
-            if not self._was_applied(tx):  # a forced rollback restores its defaults on purpose
-                self._refuse_silent_resets(changes)
-            for change in changes:
-                _save(tx, now, change, actor, reason=_FORCE_COMMAND if force else None)
-            service_limits.update_limits(tx, now, limits)
-            tx.run(sql("maintenance_set"), (APPLIED + self._digest, now))
-            return [change.describe() for change in changes]
+            may_apply = force or not self._is_contested(tx, now)
+            if is_worker:
+                _record_use(tx, now, self._digest)
+            return self._save_changes(tx, now, actor, force=force) if may_apply and any(self._changes(tx)) else []
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -94,19 +92,27 @@ class DeclaredServices:
         except InvalidInput as exc:
             return [check_from_error("services", exc)]
 
-    def record_use(self) -> None:
-        """Record that a worker is running with these declarations, whether or not they are in effect."""
-        if all(self._urls.values()):
-            marker = IN_USE + self._digest
-            self._ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_set"), (marker, now)))
+    def _save_changes(self, tx: Tx, now: int, actor: str, *, force: bool) -> list[str]:
+        tx.rows(sql("gates_lock"))  # serializes concurrent starts
+        for row in _internal_rows(tx).values():
+            tx.rows(sql("destination_lock"), (row.destination_id,))
+        limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
+        self._refuse_silent_resets(changes)
+        for change in changes:
+            _save(tx, now, change, actor, reason=_FORCE_COMMAND if force else None)
+        service_limits.update_limits(tx, now, limits)
+        update_subscribers(tx, now)
+        return [change.describe() for change in changes]
 
     def _refuse_silent_resets(self, changes: list[ServiceChange]) -> None:
         for change in changes:
             if change.name in self._declared:
                 change.refuse_silent_reset(self._declared[change.name].keys)
 
-    def _was_applied(self, tx: Tx) -> bool:
-        return bool(tx.rows(sql("maintenance_ran"), (APPLIED + self._digest,)))
+    def _is_contested(self, tx: Tx, now: int) -> bool:
+        """Return whether some running workers have this table and others do not, as during a rolling deploy."""
+        in_use = _tables_in_use(tx, now)
+        return self._digest in in_use and len(in_use) > 1
 
     def _changes(self, tx: Tx) -> Iterator[ServiceChange]:
         rows = _internal_rows(tx)
@@ -150,16 +156,20 @@ class DeclaredServices:
         return [text for text in remaining if "*" in text or not matches_any(declared, text)]
 
     def _findings(self, tx: Tx) -> Iterator[CheckResult]:
+        now = ledger_now(tx, self._ledger.estimate())
         if changes := list(self._changes(tx)):
             problem = "this file's [services] table is not in effect"
             differences = f"applying it would change {', '.join(change.describe() for change in changes)}"
-            if self._was_applied(tx):
-                advice = f"deploy the later file and variables, or to return to these, run: {_FORCE_COMMAND}"
-                yield warning("services", f"{problem}, because a later one has replaced it; {differences}", advice)
+            if self._is_contested(tx, now):
+                advice = "it applies as soon as all running workers have it"
+                yield warning("services", f"{problem}, because running workers disagree; {differences}", advice)
             else:
                 self._refuse_silent_resets(changes)
                 yield warning("services", f"{problem}; {differences}", "to apply it, run: redrive init")
             return
+        if (in_use := _tables_in_use(tx, now)) and self._digest not in in_use:
+            problem = "the running workers have another [services] table, and will restore it"
+            yield warning("services", problem, "restart them with this file and these variables")
         for name, row in _internal_rows(tx).items():
             if row.service is not None:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
@@ -191,10 +201,23 @@ class DeclaredServices:
         return ok(label, service.summary)
 
 
-def forget_applied(tx: Tx) -> None:
-    """Let any table be applied again, as in a new ledger."""
-    markers = tx.rows(sql("maintenance_jobs"), (f"{APPLIED}%",))
-    tx.many(sql("maintenance_forget"), [(marker,) for marker, _ in markers])
+def _read_reports(tx: Tx) -> dict[str, int]:
+    """Return when each table was last in use. Releases before 0.10.0 also stored when they applied it."""
+    return dict(tx.rows(sql("maintenance_jobs"), ("services %",)))
+
+
+def _tables_in_use(tx: Tx, now: int) -> set[str]:
+    recent = (name for name, at in _read_reports(tx).items() if now - at < _IN_USE_US)
+    return {name.removeprefix(_IN_USE) for name in recent if name.startswith(_IN_USE)}
+
+
+def _record_use(tx: Tx, now: int, digest: str) -> None:
+    """Report a table as in use, and delete the reports that have expired."""
+    expired = [(name,) for name, at in _read_reports(tx).items() if now - at >= _IN_USE_US]
+    if expired:
+        tx.rows(sql("gates_lock"))  # two workers could otherwise delete and report in opposite orders
+        tx.many(sql("maintenance_forget"), expired)
+    tx.run(sql("maintenance_set"), (_IN_USE + digest, now))
 
 
 def _check_long_types(tx: Tx, row: DestinationRow, service: ServiceRules) -> Iterator[CheckResult]:

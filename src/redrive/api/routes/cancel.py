@@ -50,14 +50,15 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
         raise InvalidInput("key cannot be null", param="key")
     lookup.resolve_tenants(caller.actor, given.tenant)
     if given.handler is None:
-        statement, key_id = sql("deliveries_of_event_key"), identity.event_id(given.tenant, given.key)
+        key_id = identity.event_id(given.tenant, given.key)
     else:
         handler = check_slug(given.handler, "handler")
-        statement, key_id = sql("deliveries_of_job_key"), identity.delivery_id(handler, given.tenant, given.key)
+        key_id = identity.delivery_id(handler, given.tenant, given.key)
 
     def find_deliveries(tx: Tx) -> list[bulk_selection.BulkCandidate]:
         prefer_index_scans(tx)
-        return bulk_selection.load(tx, [seq for (seq,) in tx.rows(statement, (key_id,))], caller.actor)
+        rows = [*tx.rows(sql("deliveries_of_event_key"), (key_id,)), *tx.rows(sql("deliveries_of_job_key"), (key_id,))]
+        return bulk_selection.load(tx, [seq for (seq,) in rows], caller.actor)
 
     deliveries = caller.app.ledger.read_sync(find_deliveries)
     cancelled = 0

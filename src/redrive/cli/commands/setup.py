@@ -52,7 +52,7 @@ ForceServices = Annotated[
     bool,
     typer.Option(
         "--force-services",
-        help="Apply the declared services even if a later file has replaced them, or tenants have received their types",
+        help="Apply the declared services even if running workers disagree, or tenants have received their types",
     ),
 ]
 TestAlert = Annotated[

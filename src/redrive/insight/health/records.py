@@ -30,7 +30,7 @@ class BlockerCode(enum.StrEnum):
     UNSENT = "unsent"
     """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
     SERVICES_DIFFER = "services_differ"
-    """The running workers all declare services other than those in effect, as after a rollback."""
+    """Reported only by releases before 0.10.0, after a rollback of the declared services."""
     ROWS_REMAIN = "rows_remain"
     """A scheduled sweep has left expired rows that are stuck. Each cause and table is one blocker."""
     SWEEP_REFUSED = "sweep_refused"

@@ -45,7 +45,6 @@ from redrive.insight.health.remaining_rows import find_remaining_rows
 from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
-from redrive.ledger.maintenance.service_tables import mismatch_since
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays, unsent
@@ -109,7 +108,6 @@ def survey_health(
             survey.add_unsent_events()
         if sources.has_unsent_jobs:
             survey.add_unsent_jobs()
-        survey.add_service_mismatch()
         survey.add_remaining_rows()
         survey.add_overdue_erasures()
         survey.add_unreachable_batches()
@@ -358,11 +356,6 @@ class _Survey:
             scope = CauseScope("handler", HTTP_JOB_PREFIX + jobs.event_type)
             cause = Cause(BlockerCode.UNSENT, INCIDENT, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
-
-    def add_service_mismatch(self) -> None:
-        if self._tenant is None and (since_at := mismatch_since(self._tx, self._now)) is not None:
-            cause = Cause(BlockerCode.SERVICES_DIFFER, INCIDENT, CauseScope("all"), since_at, wording.services_differ)
-            self.blockers.add(cause, NONE)
 
     def add_remaining_rows(self) -> None:
         for cause, delivery in find_remaining_rows(self._tx, self._now) if self._tenant is None else ():

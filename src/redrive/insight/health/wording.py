@@ -226,15 +226,6 @@ def awaits_replay(subject: str, replay: RedriveView, option: RecoveryOption = Re
     return Wording(summary, "a running worker will continue the sequence")
 
 
-def services_differ() -> Wording:
-    return Wording(
-        "the services that the running workers declare are not in effect, because a later declaration replaced them",
-        "the workers logged the differences at startup; deploy the later declaration or, to roll back, "
-        "run this with the workers' file and variables",
-        "redrive init --force-services",
-    )
-
-
 def not_consumed(stall: QueueStall) -> Wording:
     state, remedy = {
         StallReason.PAUSED: ("is paused", "resume the queue in BullMQ"),

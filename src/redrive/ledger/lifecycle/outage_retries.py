@@ -1,6 +1,7 @@
 """End the backoff of the jobs that could not reach an internal destination, once it has returned.
 
-A job skips its backoff only once, and never before its last attempt, so an unstable service cannot use up its budget.
+A job skips its backoff only once, and not before its last attempt unless its last request made no connection. An
+unstable service therefore cannot use up its budget.
 """
 
 from __future__ import annotations

@@ -11,10 +11,11 @@ from typing import Any, Final, NamedTuple
 
 from redrive.domain.delivery import Disposition, ReasonCode
 from redrive.domain.effect import Ambiguity, EffectVerdict
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import has_registered_destinations, is_http_job
 from redrive.domain.identity import from_text, to_text
-from redrive.domain.outcome import Category
+from redrive.domain.outcome import NO_CONNECTION, Category
 from redrive.domain.pending import REPLACES
+from redrive.domain.services import GATEWAY_TIMEOUTS
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -296,6 +297,8 @@ class _Timeline:
         ]
         if at_checkpoint := attempt.category == Category.SHUTDOWN and "snoozed" in attempt.flags:
             notes = ["stopped at a checkpoint, does not count as an attempt"]
+        elif attempt.category in NO_CONNECTION and "told_to_wait" in attempt.flags:
+            notes = ["never sent, does not count as an attempt"]
         notes_text = f" ({', '.join(notes)})" if notes else ""
         detail = result_text(attempt.category, attempt.status, attempt.error, attempt.location)
         self.add(
@@ -318,11 +321,11 @@ class _Timeline:
             **common,
         )
         if attempt.next_at is not None:
-            retry_after_text = (
-                f", Retry-After {format_span(attempt.retry_after_us)}"
-                if attempt.retry_after_us is not None and not at_checkpoint
-                else ""
-            )
+            retry_after_text = ""
+            if attempt.retry_after_us is not None and not at_checkpoint:
+                may_be_running = attempt.status in GATEWAY_TIMEOUTS and is_http_job(self.view.handler)
+                wait_label = "which may still run for" if may_be_running else "Retry-After"
+                retry_after_text = f", {wait_label} {format_span(attempt.retry_after_us)}"
             reason = f"http_{attempt.status}" if attempt.status is not None else attempt.category
             self.add(
                 attempt.ended_at,

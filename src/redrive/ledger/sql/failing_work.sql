@@ -149,11 +149,12 @@ SELECT tenant, handler FROM {schema}.failing_work WHERE destination = $1::text A
 SELECT s.seq FROM {schema}.delivery_state s
 WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigint
   AND s.share = ANY (ARRAY(SELECT j.value FROM unnest($2::text::bigint[]) AS j (value)))
-  AND s.hold + 0 = 0 AND s.available_at + 0 > $6::bigint AND s.attempt BETWEEN 1 AND s.max_attempts - 2
+  AND s.hold + 0 = 0 AND s.available_at + 0 > $6::bigint
   AND (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq) = $3::text
   AND (SELECT a.next_at = s.available_at AND a.retry_after IS NULL AND (a.status = 503 OR a.category IN
               ('dns', 'connect', 'tls', 'proxy', 'timeout_unsent', 'connection_lost', 'http_gateway')
               OR ($7::bigint = 1 AND (a.status <> 429 OR a.category = 'bad_response')))
+              AND (s.attempt BETWEEN 1 AND s.max_attempts - 2 OR {is_unconnected})
        FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence)
   AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq AND {transition_code} = $4::text) = 0
 LIMIT $5::bigint

@@ -31,7 +31,7 @@ WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id =
 
 -- name: deliveries_of_job_key (postgres)
 -- The seqs of the job with a key, and of the latest jobs that were enqueued under it with if_pending or debounce.
--- $1 the delivery_id that the key derives
+-- $1 the delivery_id that the key derives or, for a service's merged jobs, the event_id
 SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = $1::bytea
 UNION SELECT unnest(k.seq || translate(k.earlier, '[]', '{}')::bigint[]) FROM {schema}.pending_key k WHERE k.key_id = $1::bytea
 

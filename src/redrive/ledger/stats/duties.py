@@ -130,6 +130,7 @@ class DutyKind(enum.Enum):
     BREAKERS = "reviewing circuit breakers", DutyRole.RELAY
     DISABLING = "checking disabled destinations", DutyRole.RELAY, _probes_due, True
     ENDPOINTS = "maintaining endpoints", DutyRole.RELAY
+    SERVICES = "maintaining services", DutyRole.WORKER | DutyRole.RELAY
     HOLDS = "reconciling held deliveries", DutyRole.RELAY
     LIMITS = "cleaning up pauses and limits", DutyRole.RELAY
     FAILURES = "counting failures", DutyRole.RELAY

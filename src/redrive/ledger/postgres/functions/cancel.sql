@@ -21,6 +21,9 @@ BEGIN
   IF handler IS NULL THEN
     of_key := {schema}.event_id(tenant, {schema}.key_of(key, 'key'));
     seqs := ARRAY({statement deliveries_of_event_key(of_key)});
+    IF has_table_privilege('{schema}.pending_key', 'SELECT') THEN  -- only roles that merge jobs need this privilege
+      seqs := seqs || ARRAY({statement deliveries_of_job_key(of_key)});
+    END IF;
   ELSE
     PERFORM {schema}.check_slug(handler, 'handler');
     of_key := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, 'key'));

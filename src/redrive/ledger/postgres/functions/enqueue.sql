@@ -85,7 +85,9 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             body bytea DEFAULT NULL, delay interval DEFAULT NULL,
                                             at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
                                             destination text DEFAULT NULL, sequence text DEFAULT NULL,
-                                            on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL)
+                                            on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL,
+                                            priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
+                                            debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
@@ -94,10 +96,12 @@ BEGIN
   event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
   event.head := {schema}.with_sequence(event.head, to_json(sequence), on_dead, '');
   event.head := {schema}.with_channels(event.head, to_json(channels), '');
+  event.head := {schema}.with_job_options(event.head, to_json(priority), if_pending, debounce, max_wait,
+                                          num_nonnulls(delay, at) > 0, '');
   RETURN QUERY
-  SELECT {schema}.to_text('evt', event.id), p.decided,
+  SELECT {schema}.to_text('evt', p.event_id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-  FROM {schema}.publish_in_order_1(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
+  FROM {schema}.publish_or_merge_1(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
                                    ARRAY[octet_length(event.bytes)], '{1}') AS p;
 END
 $$;
@@ -109,27 +113,34 @@ DECLARE
   batch record;
 BEGIN
   SELECT '[' || string_agg(s.head, ',' ORDER BY s.n) || ']' AS heads, array_agg(s.n ORDER BY s.n) AS calls,
-         array_agg(s.id ORDER BY s.n) AS ids, string_agg(s.id, decode('', 'hex') ORDER BY s.n) AS id_bytes,
+         string_agg(s.id, decode('', 'hex') ORDER BY s.n) AS id_bytes,
          string_agg(s.hash, decode('', 'hex') ORDER BY s.n) AS hashes,
          string_agg(s.bytes, decode('', 'hex') ORDER BY s.n) AS bodies, array_agg(s.stop ORDER BY s.n) AS ends
   INTO batch
   FROM (
     SELECT b.n, e.id, e.hash, e.bytes, sum(octet_length(e.bytes)) OVER (ORDER BY b.n)::integer AS stop,
-           {schema}.with_sequence(
-             {schema}.with_event_options(
-               {schema}.with_channels(e.head, {schema}.member_of(b.members, b.vals, 'channels'), b.place),
-               {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
-               {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at'),
-               {schema}.member_of(b.members, b.vals, 'version'),
-               {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
-               b.place),
-             {schema}.member_of(b.members, b.vals, 'sequence'),
-             {schema}.text_of({schema}.member_of(b.members, b.vals, 'on_dead'), b.place || 'on_dead'), b.place) AS head
+           {schema}.with_job_options(
+             {schema}.with_sequence(
+               {schema}.with_event_options(
+                 {schema}.with_channels(e.head, {schema}.member_of(b.members, b.vals, 'channels'), b.place),
+                 t.delay, t.at, {schema}.member_of(b.members, b.vals, 'version'),
+                 {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
+                 b.place),
+               {schema}.member_of(b.members, b.vals, 'sequence'),
+               {schema}.text_of({schema}.member_of(b.members, b.vals, 'on_dead'), b.place || 'on_dead'), b.place),
+             {schema}.member_of(b.members, b.vals, 'priority'),
+             {schema}.text_of({schema}.member_of(b.members, b.vals, 'if_pending'), b.place || 'if_pending'),
+             {schema}.interval_of({schema}.member_of(b.members, b.vals, 'debounce'), b.place || 'debounce'),
+             {schema}.interval_of({schema}.member_of(b.members, b.vals, 'max_wait'), b.place || 'max_wait'),
+             num_nonnulls(t.delay, t.at) > 0, b.place) AS head
     FROM {schema}.batch_of(
            items,
            '{event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, delay, at, version, destination,
-             sequence, on_dead, channels}')
+             sequence, on_dead, channels, priority, if_pending, debounce, max_wait}')
            AS b,
+         LATERAL (SELECT {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
+                         {schema}.instant_of({schema}.member_of(b.members, b.vals, 'at'), b.place || 'at')
+                  OFFSET 0) AS t (delay, at),
          LATERAL {schema}.event_of(
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),
            {schema}.member_of(b.members, b.vals, 'payload'),
@@ -143,9 +154,9 @@ BEGIN
   ) AS s;
   IF batch.calls IS NOT NULL THEN
     RETURN QUERY
-    SELECT p.ord, {schema}.to_text('evt', batch.ids[p.ord]), p.decided,
+    SELECT p.ord, {schema}.to_text('evt', p.event_id), p.decided,
            {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-    FROM {schema}.publish_in_order_1(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
+    FROM {schema}.publish_or_merge_1(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
                                      batch.calls) AS p
     ORDER BY p.ord;
   END IF;

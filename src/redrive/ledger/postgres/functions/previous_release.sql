@@ -29,14 +29,15 @@ BEGIN
 END
 $$;
 
--- The publish() of 0.6.0 and 0.7.0 has fewer parameters, so a call would match both it and the current one. Renaming it
--- keeps running calls and dependent objects working. The current function gets its privileges.
+-- The publish() of releases up to 0.9.0 has fewer parameters, so a call would match both it and the current one.
+-- Renaming it keeps running calls and dependent objects working. The current function gets its privileges.
 DO $$
 DECLARE
-  parameters   constant text := 'text, json, json, text, text, text, timestamptz, text, bytea';
-  of_0_6       constant regprocedure := to_regprocedure(format('{schema}.publish(%s)', parameters));
-  old_function constant regprocedure :=
-    coalesce(of_0_6, to_regprocedure(format('{schema}.publish(%s, interval, timestamptz, integer, text)', parameters)));
+  of_0_6       constant text := 'text, json, json, text, text, text, timestamptz, text, bytea';
+  of_0_7       constant text := of_0_6 || ', interval, timestamptz, integer, text';
+  old_function constant regprocedure := coalesce(
+    to_regprocedure(format('{schema}.publish(%s)', of_0_6)), to_regprocedure(format('{schema}.publish(%s)', of_0_7)),
+    to_regprocedure(format('{schema}.publish(%s, text, text, text[])', of_0_7)));
   old_acl      constant aclitem[] := (SELECT coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE oid = old_function);
   new_acl      aclitem[];
   command      text;
@@ -45,7 +46,8 @@ BEGIN
     RETURN;
   END IF;
   EXECUTE format('ALTER FUNCTION %s RENAME TO %s', old_function,
-                 CASE WHEN of_0_6 IS NULL THEN 'publish_0_7' ELSE 'publish_0' END);
+                 (SELECT CASE pronargs WHEN 9 THEN 'publish_0' WHEN 13 THEN 'publish_0_7' ELSE 'publish_0_9' END
+                  FROM pg_proc WHERE oid = old_function));
   SELECT coalesce(proacl, acldefault('f', proowner)) INTO new_acl FROM pg_proc WHERE oid = to_regproc('{schema}.publish');
   FOR command IN
     SELECT format(s.template, coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'),
@@ -57,6 +59,22 @@ BEGIN
   LOOP
     EXECUTE command;
   END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.publish_0_9(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
+                                                tenant text DEFAULT 'default', scope text DEFAULT NULL,
+                                                content_type text DEFAULT 'application/json',
+                                                occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
+                                                body bytea DEFAULT NULL, delay interval DEFAULT NULL,
+                                                at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
+                                                destination text DEFAULT NULL, sequence text DEFAULT NULL,
+                                                on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL)
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+BEGIN
+  RETURN QUERY
+  SELECT * FROM {schema}.publish(event_type, payload, event_id, tenant, scope, content_type, occurred_at, environment, body,
+                                 delay, at, version, destination, sequence, on_dead, channels);
 END
 $$;
 

@@ -2,7 +2,8 @@
 
 -- Insert events, with one delivery for each recipient, by the rules of tables/subscriptions.py. A duplicate
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
--- event to one destination, and due or delay postpones it. With explain, info is 'private' for an event of a private
+-- event to one destination, and due or delay postpones it. A job can have a priority, and one that replaces another
+-- inherits its deadline, max_attempts and hold. With explain, info is 'private' for an event of a private
 -- type that got no delivery. Releases before 0.9.0 would read that as a rejection. The other parameters are as in accept_2.
 --
 -- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
@@ -73,9 +74,9 @@ BEGIN
         FROM ROWS FROM (json_to_recordset(heads::json) AS (
                key text, type text, tenant text, scope text, content_type text, envelope_version int,
                occurred_at bigint, target text, payload_version int, delay bigint, due bigint,
-               channels text)) WITH ORDINALITY
+               channels text, priority int, deadline bigint, max_attempts int, hold int)) WITH ORDINALITY
              h (key, type, tenant, scope, content_type, envelope_version, occurred_at, target, payload_version, delay, due,
-                channels, o)
+                channels, priority, deadline, max_attempts, hold, o)
       ), audience AS (
         SELECT DISTINCT h.audience, h.tenant, h.type, h.envelope_version AS version, h.target, h.channels FROM head h
       ), job_filter AS MATERIALIZED (
@@ -127,12 +128,14 @@ BEGIN
         ON CONFLICT (event_id) DO NOTHING
         RETURNING event.event_seq
       ), item AS MATERIALIZED (
-        SELECT nextval('{schema}.delivery_seq') AS seq, w.*, w.due_at + w.max_age AS deadline_at,
+        SELECT nextval('{schema}.delivery_seq') AS seq, w.*, coalesce(w.deadline, w.due_at + w.max_age) AS deadline_at,
                {schema}.webhook_delivery_id(w.tenant, w.event_id, w.destination_id) AS delivery_id,
-               CASE WHEN w.enabled = 1 THEN 0 ELSE 1 END AS hold
+               CASE WHEN w.inherited_hold > 1 THEN w.inherited_hold WHEN w.enabled = 1 THEN 0 ELSE 1 END AS hold
         FROM (SELECT h.event_seq, h.event_id, h.key, h.tenant, h.content_type, h.envelope_version, h.payload_hash,
-                     coalesce(h.scope, s.scope) AS scope, s.destination_id, s.enabled, s.policy_version, s.max_attempts,
-                     s.max_age, s.handler, s.route, s.flow, s.share, coalesce(h.delayed_until, now_us) AS due_at
+                     coalesce(h.scope, s.scope) AS scope, s.destination_id, s.enabled, s.policy_version,
+                     least(h.max_attempts, s.max_attempts) AS max_attempts, s.max_age, s.handler, s.route, s.flow, s.share,
+                     coalesce(h.delayed_until, now_us) AS due_at, coalesce(h.priority, 2) AS priority, h.deadline,
+                     h.hold AS inherited_hold
               FROM head h
               JOIN subscriber s ON s.audience = h.audience
               WHERE (h.event_seq IN (SELECT new.event_seq FROM new)) IS TRUE
@@ -155,7 +158,7 @@ BEGIN
       ), state AS (
         INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation,
                                              attempt, max_attempts, lane, priority, disposition, hold, stage)
-        SELECT i.seq, i.route, i.flow, i.share, i.deadline_at, i.due_at, 0, 0, 0, i.max_attempts, 0, 2, 0, i.hold,
+        SELECT i.seq, i.route, i.flow, i.share, i.deadline_at, i.due_at, 0, 0, 0, i.max_attempts, 0, i.priority, 0, i.hold,
                (i.due_at > now_us)::int
         FROM made i ORDER BY i.seq
       )

@@ -10,6 +10,7 @@
 --   options                     as in the statement accept_with_options, or null
 --   orderings                   each job's lock and sequence as in enrol_new_1, or null
 --   merge                       for a single job that may be merged, see merge_job_1
+--   event                       for a single job of a service, its event's id and head. See http_jobs.sql
 --   must_succeed                whether a conflict or a full queue rejects the other parts too
 
 CREATE OR REPLACE FUNCTION {schema}.submit_jobs_1(parts json, payloads bytea, OUT error_state text, OUT outcome text)
@@ -134,7 +135,10 @@ DECLARE
   results   refcursor;
   n         int;
 BEGIN
-  IF part ->> 'options' IS NULL THEN  -- then no privilege on job_options is needed
+  IF part ? 'event' THEN
+    RETURN QUERY SELECT * FROM {schema}.store_http_job_1(part, payloads);
+    RETURN;
+  ELSIF part ->> 'options' IS NULL THEN  -- then no privilege on job_options is needed
     OPEN results FOR {statement accept(
       part ->> 'env', part ->> 'kinds', part ->> 'kind', part ->> 'calls', part ->> 'keys', ids, hashes, bodies,
       part ->> 'ends', part ->> 'policies', part ->> 'path', part ->> 'producer', part ->> 'mode', part ->> 'ceilings')};

@@ -1,0 +1,157 @@
+"""A declared service's jobs through a restart, behind a proxy, and after their death."""
+
+import json
+import socket
+from itertools import pairwise
+
+import pytest
+from tests.support.engine_support import SECRET
+
+from redrive import AddressPolicy
+from redrive.domain.units import MINUTE, SECOND
+from redrive.webhooks.service_options import parse_services
+
+pytestmark = pytest.mark.slow
+DEAD = "redrive.job.dead"
+
+
+@pytest.fixture(autouse=True)
+def secret(monkeypatch):
+    monkeypatch.setenv("JOBS_SECRET", SECRET)
+
+
+@pytest.fixture
+def closed_port():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield unused.getsockname()[1]
+
+
+def declare(saas, **services):
+    """Declare services at the rig's receiver, each under the path of its name."""
+    tables = {
+        name: {"url": saas.hooks.url(f"/{name}"), "secret": "env:JOBS_SECRET", "job_types": [f"{name}.**"], **options}
+        for name, options in services.items()
+    }
+    saas.app._services = parse_services(tables)
+    saas.work()
+
+
+def requests(saas, path="/jobs"):
+    return [json.loads(body) for seen_path, _, body in saas.hooks.seen if seen_path == path]
+
+
+def attempts(saas, job):
+    return saas.app.operations.attempts(job)
+
+
+@pytest.mark.promise("services-unsent")
+def test_single_attempt_job_backs_off_until_its_service_returns(saas, closed_port):
+    policy = {"max_attempts": 1, "base": "2s", "factor": 2, "cap": "16s", "jitter": "none"}
+    declare(saas, jobs={"url": f"http://127.0.0.1:{closed_port}/jobs", **policy})
+    (job,) = saas.publish("jobs.import").deliveries
+    for _ in range(6):
+        saas.work(after=20)
+    waits = [(attempt.next_at - attempt.ended_at) // SECOND for attempt in attempts(saas, job)]
+    assert waits == [2, 4, 8, 16, 16, 16]
+    view = saas.app.operations.show(job)
+    assert (view.disposition, view.attempt) == ("waiting", 0)
+    assert [blocker.code for blocker in saas.app.insight.health().blockers if blocker.severity == "incident"]
+
+    declare(saas, jobs=policy)
+    saas.work(after=20)
+    assert saas.app.operations.show(job).disposition == "delivered"
+    assert [headers["redrive-attempt"] for _, headers, _ in saas.hooks.seen] == ["0.1"]
+
+
+def test_job_that_never_connects_expires(saas, closed_port):
+    declare(saas, jobs={"url": f"http://127.0.0.1:{closed_port}/jobs", "max_attempts": 1, "max_age": "5m"})
+    saas.publish("jobs.import")
+    for _ in range(6):
+        saas.work(after=60)
+    (letter,) = saas.app.dead_letters.list()
+    assert (letter.cause, letter.ambiguous) == ("age_exhausted", False)
+
+
+def test_refused_connection_to_a_customer_uses_an_attempt(saas, closed_port):
+    saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
+    saas.acme.create(f"http://127.0.0.1:{closed_port}/hooks")
+    (delivery,) = saas.publish().deliveries
+    saas.work()
+    assert saas.app.operations.show(delivery).attempt == 1
+
+
+@pytest.mark.promise("services-gateway-timeout")
+@pytest.mark.parametrize(("status", "is_running"), [(504, True), (524, True), (502, False)])
+def test_retry_after_a_gateway_timeout_waits_for_the_timeout_of_the_job(saas, status, is_running):
+    declare(saas, jobs={"base": "1s", "cap": "1s", "retry_after_cap": "1s", "types": {"jobs.slow": {"timeout": "5m"}}})
+    saas.hooks.answers["/jobs"] = status
+    (job,) = saas.publish("jobs.slow").deliveries
+    for seconds in (0, 295, 10):
+        saas.work(after=seconds)
+    gaps = [later.started_at - earlier.started_at for earlier, later in pairwise(attempts(saas, job))]
+    assert [gap >= 5 * MINUTE for gap in gaps] == ([True] if is_running else [False, False])
+    assert {headers["redrive-timeout"] for _, headers, _ in saas.hooks.seen} == {"300"}
+
+
+@pytest.mark.promise("services-job-deaths")
+def test_service_is_told_once_about_each_death_of_its_own_jobs(saas):
+    failing = {"max_attempts": 1, "max_age": "1h"}
+    saas.hooks.answers.update({"/jobs": 500, "/mail": 500, "/quiet": 500})
+    declare(saas, jobs=failing)
+    saas.publish("jobs.earlier")
+    saas.work()
+    saas.clock.advance(1)
+    declare(
+        saas,
+        jobs={"job_types": ["jobs.**", DEAD], **failing},
+        mail={"job_types": ["mail.**", DEAD], **failing},
+        quiet=failing,
+    )
+    (job,) = saas.app.publish("jobs.import", {"file": 7}, event_id=("import", 7), tenant="acme").deliveries
+    saas.publish("mail.send", tenant="zenith")
+    saas.publish("quiet.job")
+    for _ in range(3):
+        saas.work(after=200)
+
+    (death,) = [request for request in requests(saas) if request["type"] == DEAD]  # its own failure is not announced
+    assert death["tenant"] == "acme"
+    assert death["data"] | {"died_at": None} == {
+        "id": job,
+        "type": "jobs.import",
+        "key": "import/7",
+        "cause": "attempts_exhausted",
+        "category": "http_5xx",
+        "error": None,
+        "attempts": 1,
+        "died_at": None,
+        "data": {"file": 7},
+    }
+    assert [(request["type"], request["tenant"]) for request in requests(saas, "/mail")] == [
+        ("mail.send", "zenith"),
+        (DEAD, "zenith"),
+    ]
+    assert [request["type"] for request in requests(saas, "/quiet")] == ["quiet.job"]
+
+
+def test_expiry_and_a_failed_replay_are_announced(saas):
+    declare(saas, jobs={"job_types": ["jobs.**", DEAD], "max_age": "1m", "max_attempts": 1})
+    saas.publish("jobs.import")
+    saas.work(after=120)
+    saas.work(after=1)
+    saas.hooks.answers["/jobs"] = 500
+    saas.app.recover(handler="http/jobs.import", reason="fixed")
+    for _ in range(3):
+        saas.work(after=5)
+    causes = [request["data"]["cause"] for request in requests(saas) if request["type"] == DEAD]
+    assert causes == ["age_exhausted", "attempts_exhausted"]
+
+
+def test_event_never_carries_the_payload_of_another_tenant(saas):
+    declare(saas, jobs={"job_types": ["jobs.**", DEAD]})
+    (job,) = saas.publish("jobs.import").deliveries
+    for tenant in ("acme", "zenith"):
+        saas.app.publish(DEAD, {"id": job}, event_id="forged", tenant=tenant, destination="jobs")
+    saas.work()
+    payloads = {request["tenant"]: request["data"]["data"] for request in requests(saas) if request["type"] == DEAD}
+    assert payloads == {"acme": {"order": 1}, "zenith": None}
