@@ -52,8 +52,8 @@ def test_types_match_real_requests_and_the_manual_and_reject_wrong_payloads(proj
         "const requests: { [Type in keyof HealthEvents]: JobRequest<HealthEvents[Type]> } = "
         + json.dumps({request["type"]: request for request in requests})
     )
-    for page in ("start", "reference"):
-        blocks = re.findall(r"```ts\n(.*?)```", (ROOT / "docs" / page / "node.md").read_text(), re.DOTALL)
+    for page in ("start", "reference"):  # test_node_libraries.py has the blocks that start with a file's name
+        blocks = re.findall(r"```ts\n(?!//)(.*?)```", (ROOT / "docs" / page / "node.md").read_text(), re.DOTALL)
         assert blocks
         (project / f"{page}.mts").write_text("".join(blocks))
     run_program(project, "Node.js", TSC, "--noEmit")

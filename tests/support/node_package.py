@@ -1,12 +1,14 @@
-"""A strict TypeScript project in which the packed Node package is installed."""
+"""Projects in which the packed Node package is installed."""
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import subprocess
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.support.services.needs import required
@@ -23,24 +25,46 @@ def run_program(folder: Path, program: str, *arguments: str, **environment: str)
     assert process.returncode == 0, process.stdout + process.stderr
 
 
-def link_node_modules(target: Path) -> None:
-    """Give a directory the project's packages, which are installed once for each version of the sources."""
-    manifests = sorted(PROJECT.glob("package*.json"))
-    inputs = [*manifests, *sorted(PACKAGE.glob("*.json")), *sorted(PACKAGE.glob("src/*"))]
+def manual_recipes() -> dict[str, str]:
+    """Return the reference's code blocks that start with a file's name. They need an ORM or a framework."""
+    blocks = re.findall(r"```[jt]s\n// (\S+)\n(.*?)```", (ROOT / "docs/reference/node.md").read_text(), re.DOTALL)
+    return dict(blocks)
+
+
+def link_node_modules(target: Path, project: Path = PROJECT) -> None:
+    """Give a directory a project's packages, which are installed once for each version of the sources."""
+    manifests, tarball = sorted(project.glob("package*.json")), _tarball()
+
+    def install(folder: Path) -> None:
+        for file in manifests:
+            shutil.copy(file, folder)
+        run_program(folder, "npm", "install", str(tarball), *INSTALL_FLAGS)
+
+    folder = _build_once(project.name, [*manifests, tarball], install)
+    (target / "node_modules").symlink_to(folder / "node_modules")
+
+
+def _tarball() -> Path:
+    def pack(folder: Path) -> None:
+        source, generated = folder / "source", shutil.ignore_patterns("node_modules", "dist", "*.tgz")
+        shutil.copytree(PACKAGE, source, ignore=generated, dirs_exist_ok=True)
+        run_program(source, "npm", "ci", *INSTALL_FLAGS)
+        run_program(source, "npm", "pack", "--pack-destination", str(folder))
+        shutil.rmtree(source)
+
+    inputs = [*sorted(PACKAGE.glob("*.json")), *sorted(PACKAGE.glob("src/*"))]
+    (tarball,) = _build_once("node-tarball", inputs, pack).glob("*.tgz")
+    return tarball
+
+
+def _build_once(name: str, inputs: Iterable[Path], build: Callable[[Path], None]) -> Path:
+    """Return a folder that ``build`` has filled for these inputs, in this process or another."""
     digest = hashlib.sha256(b"".join(file.read_bytes() for file in inputs)).hexdigest()
-    folder = ROOT / "build" / f"node-package-{digest[:12]}"
+    folder = ROOT / "build" / f"{name}-{digest[:12]}"
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (folder / "installed").exists():
-            source, generated = folder / "source", shutil.ignore_patterns("node_modules", "dist", "*.tgz")
-            shutil.copytree(PACKAGE, source, ignore=generated, dirs_exist_ok=True)
-            run_program(source, "npm", "ci", *INSTALL_FLAGS)
-            run_program(source, "npm", "pack")
-            for file in manifests:
-                shutil.copy(file, folder)
-            (tarball,) = source.glob("*.tgz")
-            run_program(folder, "npm", "install", str(tarball), *INSTALL_FLAGS)
-            shutil.rmtree(source)
-            (folder / "installed").touch()
-    (target / "node_modules").symlink_to(folder / "node_modules")
+        if not (folder / "built").exists():
+            build(folder)
+            (folder / "built").touch()
+    return folder

@@ -1,8 +1,11 @@
 // The differences between pg and postgres.js. The types are structural, so neither driver is a dependency.
 
-/** A `pg` client or pool, or a postgres.js instance or transaction. */
+import { type Adapter, neededAdapter } from './adapters.js'
+import { DEFAULT_POOL_SIZE, type SizedPool } from './pool-share.js'
+
+/** A `pg` client or pool, a postgres.js instance or transaction, or an adapter. */
 export type Connection =
-  | { query(text: string, values: string[]): PromiseLike<{ rows: object[] }> }
+  | { query(text: string, values: string[]): PromiseLike<{ rows: object[] }>; createQueryBuilder?: never } // not TypeORM
   | { unsafe(text: string, values: string[]): PromiseLike<readonly object[]> }
 
 interface PgClient {
@@ -23,27 +26,66 @@ interface PostgresPool<Db> {
   begin(mode: string, run: (db: Db) => Promise<void>): Promise<unknown>
 }
 
-/** A `pg` pool or a postgres.js instance, whose transactions have the type `Db`. */
-export type Pool<Db> = PgPool<Db> | PostgresPool<Db>
+/** A `pg` pool, a postgres.js instance or an adapter, whose transactions have the type `Db`. */
+export type Pool<Db> = PgPool<Db> | PostgresPool<Db> | Adapter<Db>
+
+/** A pool with a function that commits if `run` succeeds, and otherwise rolls back. */
+interface Transactions<Db> extends SizedPool {
+  transaction: (run: (tx: Db, db: Connection) => Promise<void>) => PromiseLike<unknown>
+}
+
+const checked = new WeakSet()
 
 export function quoteIdentifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
 }
 
 /**
- * Run a statement and return its first row, if any. Cast each parameter from `text`.
+ * Run a statement and return its first row, if any. Use each parameter once, in order, as in `$1::text`.
  *
  * Only text passes through the driver, because drivers encode JSON differently and can rename columns.
  */
 export async function queryRow(db: Connection, statement: string, values: string[]): Promise<unknown> {
+  await checkConnection(db)
   const text = `WITH result AS (${statement}) SELECT to_json(result)::text FROM result`
   const [row] = 'unsafe' in db ? await db.unsafe(text, values) : (await db.query(text, values)).rows
   return row && JSON.parse(String(Object.values(row)[0]))
 }
 
-/** Commit if `run` succeeds, and otherwise roll back. */
-export async function transaction<Db extends object>(pool: Pool<Db>, run: (db: Db) => Promise<void>): Promise<void> {
-  await ('begin' in pool ? postgresTransaction(pool, run) : pgTransaction(pool, run))
+/** Refuse an unsuitable object before it writes. An unknown `query` method must first return `{ rows }` for a read. */
+async function checkConnection(db: Connection): Promise<void> {
+  const members = Object(db) as Record<string, unknown>
+  const isKnown = ['adapted', 'unsafe', 'escapeLiteral', 'totalCount'].some((name) => name in members) // The last two are pg's.
+  if (isKnown || checked.has(db)) return
+  const result: unknown = typeof members.query === 'function' && (await members.query.call(db, 'SELECT 1', []))
+  if (!Array.isArray((Object(result) as { rows?: unknown }).rows)) throw unsuitable(db, 'a pg client or a postgres.js transaction')
+  checked.add(db)
+}
+
+function unsuitable(db: unknown, drivers: string): TypeError {
+  const fix = neededAdapter(db) ?? `${drivers}, or adapt(db, { ... }) for another library`
+  return new TypeError(`redrive cannot use this database object directly. Pass ${fix}. See docs/reference/node.md#orms`)
+}
+
+/** Return the pool's size and transactions, or throw if `once` cannot use the pool. */
+export function transactionsOf<Db extends object>(pool: Pool<Db>): Transactions<Db> {
+  if (neededAdapter(pool) || Object(pool) !== pool || 'escapeLiteral' in pool) throw unsuitable(pool, 'a pg pool or a postgres.js instance')
+  if ('adapted' in pool) {
+    const { transaction, poolSize } = pool.adapted
+    if (!transaction) throw new TypeError("once() cannot begin a transaction. Adapt the ORM's client, or give adapt() a transaction function")
+    if (!poolSize) throw new TypeError("once() needs the size of the client's pool. Pass it to the adapter, as in { poolSize: 10 }")
+    return { pool: pool.adapted.pool, poolSize, transaction }
+  }
+  const poolSize = Number((pool as { options?: { max?: unknown } }).options?.max) || DEFAULT_POOL_SIZE
+  if (!('begin' in pool) && typeof pool.connect !== 'function') throw unsuitable(pool, 'a pg pool or a postgres.js instance')
+  return {
+    pool,
+    poolSize,
+    transaction(run) {
+      const runWithDriver = (db: Db) => run(db, db as Connection)
+      return 'begin' in pool ? postgresTransaction(pool, runWithDriver) : pgTransaction(pool, runWithDriver)
+    },
+  }
 }
 
 // After losing a connection, postgres.js 3 rejects begin() but keeps sending the transaction's statements. They would

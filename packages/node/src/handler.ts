@@ -1,18 +1,20 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Webhook } from 'standardwebhooks'
 import { type HealthEvents, type Job, type JobFunctions, type JobRequest, senderChecks } from './job.js'
-import { DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
+import { AlreadyRunningError, DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
+import { type Chunks, type Handler, type Incoming, mount } from './servers.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
+const NO_SECRET = "secret is not set. Pass the service's whsec_ secret to createHandler"
 const BODY_TOO_LARGE = setupError(413, 'BodyTooLarge', "the request exceeds the handler's maxBodyBytes. Raise it")
 const BODY_ALREADY_READ = setupError(
   500,
   'BodyAlreadyRead',
-  'the signature needs the raw body. Mount the redrive handler before express.json() and other body parsers',
+  'the signature needs the raw body. Mount handler.express before express.json() and other body parsers. ' +
+    "In NestJS, use app.use('/jobs', handler.express). In Fastify, use app.post('/jobs', handler.fastify)",
 )
 
 export interface HandlerOptions<Jobs> {
-  /** The service's `whsec_` secret, or several during a rotation. At least one must be defined. */
+  /** The service's `whsec_` secret, or several during a rotation. Without one, every request fails. */
   secret: string | undefined | readonly (string | undefined)[]
   /** A function for each job type and, optionally, for health events. */
   jobs: string extends keyof Jobs ? JobFunctions<Jobs> : JobFunctions<Jobs> & Partial<JobFunctions<HealthEvents>>
@@ -22,30 +24,36 @@ export interface HandlerOptions<Jobs> {
   onError?: ((error: unknown, job: Job) => unknown) | undefined
 }
 
-export interface Handler {
-  /** A route handler for Express or `node:http`. */
-  express: (request: IncomingMessage, response: ServerResponse) => void
-  /** A route handler for the Fetch API. */
-  fetch: (request: Request) => Promise<Response>
-}
-
-type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
-
 /** Create a handler that verifies each request, runs the function for its job type, and reports the outcome. */
 export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOptions<Jobs>): Handler {
   const { maxBodyBytes = DEFAULT_MAX_BODY_BYTES, onError = logError } = options
   const verifiers = [options.secret].flat().flatMap((secret) => (secret ? [new Webhook(secret)] : []))
-  if (!verifiers.length) throw new TypeError("secret is not set. Pass the service's whsec_ secret to createHandler")
   const jobs = { 'redrive.test': () => undefined, ...options.jobs }
   const functions = new Map(Object.entries(jobs as JobFunctions<Record<string, unknown>>))
+  const running = new Set<string>()
 
-  async function handle(chunks: Chunks | undefined, headers: Record<string, string>, hasSenderLeft: () => boolean): Promise<Reply> {
+  async function handle({ chunks, headers, hasSenderLeft }: Incoming): Promise<Reply> {
+    // This is not checked earlier, because a build imports the handler without its secret.
+    if (!verifiers.length) {
+      console.error('redrive:', NO_SECRET)
+      return setupError(500, 'SecretNotSet', NO_SECRET)
+    }
     if (!chunks) return BODY_ALREADY_READ
     const body = await readBody(chunks, maxBodyBytes)
     if (!body) return BODY_TOO_LARGE
     const job = verify(verifiers, body, headers)
     if (!job) return { status: 401 }
+    if (running.has(job.id)) return replyToError(new AlreadyRunningError())
     senderChecks.set(job, hasSenderLeft)
+    running.add(job.id)
+    try {
+      return await runJob(job)
+    } finally {
+      running.delete(job.id)
+    }
+  }
+
+  async function runJob(job: Job): Promise<Reply> {
     try {
       const run = functions.get(job.type)
       // This error is retried, because a newer instance may know the type during a rolling deploy.
@@ -62,29 +70,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     }
   }
 
-  return {
-    express(request, response) {
-      handle(rawBody(request), request.headers as Record<string, string>, () => response.destroyed)
-        .then(({ status, body }) => {
-          request.resume() // Discard the rest of an oversized body, so that the sender gets to read the response.
-          response.writeHead(status, body && { 'content-type': 'application/json' }).end(JSON.stringify(body))
-        })
-        .catch(() => response.destroy()) // The sender disconnected, or other middleware has responded.
-    },
-    async fetch(request) {
-      const chunks = request.bodyUsed ? undefined : (request.body ?? [])
-      const { status, body } = await handle(chunks, Object.fromEntries(request.headers), () => request.signal.aborted)
-      return body ? Response.json(body, { status }) : new Response(null, { status })
-    },
-  }
-}
-
-/** Return the unread stream, or the bytes that a body parser has kept. */
-function rawBody(request: IncomingMessage & { body?: unknown; rawBody?: unknown }): Chunks | undefined {
-  const kept = request.rawBody ?? request.body
-  if (kept instanceof Uint8Array) return [kept]
-  if (typeof kept === 'string') return [Buffer.from(kept)]
-  return request.readableDidRead ? undefined : request.iterator({ destroyOnReturn: false })
+  return mount(handle)
 }
 
 /** Return the body, or undefined as soon as it exceeds the limit. */
@@ -103,11 +89,12 @@ async function readBody(chunks: Chunks, maxBytes: number): Promise<Buffer | unde
 function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, string>): Job | undefined {
   const id = headers['webhook-id']
   if (!id) return undefined
+  const attempt = Number(headers['redrive-attempt']?.split('.')[1]) || 1 // The header is `generation.number`.
   for (const verifier of verifiers) {
     try {
       const request = verifier.verify(body, headers) as JobRequest
       const data = 'data_base64' in request ? Buffer.from(request.data_base64, 'base64') : request.data
-      return { id, type: request.type, version: request.version, tenant: request.tenant, data }
+      return { id, type: request.type, version: request.version, tenant: request.tenant, data, attempt }
     } catch {
       // Try the next secret.
     }

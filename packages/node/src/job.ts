@@ -13,6 +13,8 @@ export interface Job<Data = unknown> {
   tenant: string
   /** The parsed payload, or its bytes if its content type is not JSON. */
   data: Data
+  /** The attempt's number, from 1. A delay does not increase it, and a replay restarts it. */
+  attempt: number
 }
 
 /** For each received job, a function that returns whether its request's connection has closed. */

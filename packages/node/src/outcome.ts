@@ -3,6 +3,10 @@
 const MAX_NAME_BYTES = 200
 const MAX_MESSAGE_BYTES = 2000
 const MAX_STACK_BYTES = 8000
+const STORED_MESSAGE_BYTES = 500 // redrive stores no more.
+const MAX_CAUSES = 5
+const PLAIN_OBJECT = '[object Object]'
+const DUPLICATE_DELAY_MS = 30_000
 
 /** Throw this error to dead-letter a job without retries. */
 export class PermanentError extends Error {
@@ -19,7 +23,11 @@ export class DelayedError extends Error {
   }
 }
 
-export class AlreadyRunningError extends DelayedError {}
+export class AlreadyRunningError extends DelayedError {
+  constructor() {
+    super(DUPLICATE_DELAY_MS)
+  }
+}
 
 export class UnknownJobTypeError extends Error {
   override name = 'UnknownJobTypeError'
@@ -54,20 +62,54 @@ export function replyToError(thrown: unknown): Reply {
 
 function describe(thrown: unknown): ErrorReport {
   try {
-    const { message, stack } = Object(thrown) as Record<string, unknown>
-    const fullMessage = String(message ?? thrown)
+    const { stack } = Object(thrown) as Record<string, unknown>
+    const [fullMessage, causes] = [messageOf(thrown), causesOf(thrown)]
+    // A long message, such as Drizzle's copy of the query, must not crowd out its causes.
+    const share = causes.length ? Math.floor(STORED_MESSAGE_BYTES / Math.min(causes.length + 1, 4)) : MAX_MESSAGE_BYTES
+    const message = truncate(fullMessage, share)
+    const parts = causes.map((cause) => truncate(`caused by ${summarize(cause)}`, share))
     const report: ErrorReport = {
       name: truncate(errorName(thrown), MAX_NAME_BYTES),
-      message: truncate(fullMessage, MAX_MESSAGE_BYTES),
+      message: [message, ...parts].filter(Boolean).join('; '),
     }
-    if (typeof stack === 'string') {
-      // A stack starts with the message, which must not crowd out the frames.
-      report.stack = truncate(stack.replace(fullMessage, () => report.message), MAX_STACK_BYTES)
-    }
+    // A stack starts with the message, which must not crowd out the frames.
+    if (typeof stack === 'string') report.stack = truncate(stack.replace(fullMessage, () => message), MAX_STACK_BYTES)
     return report
   } catch {
     return { name: 'Error', message: 'the job threw a value that cannot be converted to a string' }
   }
+}
+
+/** Return the chain of causes and the members of each `AggregateError`, nearest first. */
+function causesOf(thrown: unknown): unknown[] {
+  const found = new Set([thrown])
+  for (const error of found) {
+    const members: unknown[] = error instanceof AggregateError ? error.errors : []
+    for (const inner of [(Object(error) as Error).cause, ...members]) {
+      if (inner !== undefined && inner !== null && found.size <= MAX_CAUSES) found.add(inner)
+    }
+  }
+  return [...found].slice(1)
+}
+
+/** Describe a cause on one line. */
+function summarize(cause: unknown): string {
+  const parts = [cause instanceof Error && errorName(cause), messageOf(cause)]
+  return parts.filter(Boolean).join(': ').replace(/\s+/g, ' ')
+}
+
+/** Return an error's message, or the JSON of an object that has no other text. */
+function messageOf(thrown: unknown): string {
+  const { message } = Object(thrown) as Record<string, unknown>
+  const value = message ?? thrown
+  const text = Array.isArray(value) || !('toString' in Object(value)) ? PLAIN_OBJECT : String(value)
+  if (text !== PLAIN_OBJECT || typeof value === 'string') return text
+  const seen = new Set()
+  return JSON.stringify(value, (_, member: unknown) => {
+    if (typeof member === 'bigint') return String(member)
+    if (typeof member !== 'object' || !member) return member
+    return seen.has(member) ? '[repeated]' : (seen.add(member), member)
+  })
 }
 
 /** Return the name by which redrive groups an error. A driver's stack may have none of the application's frames. */

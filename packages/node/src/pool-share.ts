@@ -2,9 +2,15 @@
 
 import { DelayedError } from './outcome.js'
 
-const DEFAULT_POOL_SIZE = 10 // The default of both drivers.
+export const DEFAULT_POOL_SIZE = 10 // The default of both drivers.
 const MAX_WAIT_MS = 5000 // Waiting uses the request's timeout, which is 30 seconds by default.
 const DELAY_MS = 1000
+
+/** A pool's identity, and its maximum number of connections. */
+export interface SizedPool {
+  pool: object
+  poolSize: number
+}
 
 interface Share {
   size: number
@@ -20,7 +26,7 @@ const shares = (globals[Symbol.for('@redrive/node.poolShares')] ??= new WeakMap<
 
 /** Run a job within the pool's share. Delay the job if it has to wait too long, or if its sender left meanwhile. */
 export async function withinShare(
-  pool: object,
+  pool: SizedPool,
   type: string,
   hasSenderLeft: () => boolean,
   run: () => Promise<void>,
@@ -47,17 +53,16 @@ function tryAcquire({ size, running }: Share, type: string): boolean {
   return true
 }
 
-function shareOf(pool: { options?: { max?: unknown } }): Share {
+function shareOf({ pool, poolSize }: SizedPool): Share {
   let share = shares.get(pool)
   if (!share) {
-    const size = Number(pool.options?.max) || DEFAULT_POOL_SIZE
-    if (size < 2) {
+    if (poolSize < 2) {
       process.emitWarning(
         "once() holds the pool's only connection, so a job that also queries the pool will hang. Set the pool's max to 2 or more",
         { code: 'REDRIVE_POOL_OF_ONE' },
       )
     }
-    share = { size: Math.max(1, Math.floor(size / 2)), running: [], waiting: new Map() }
+    share = { size: Math.max(1, Math.floor(poolSize / 2)), running: [], waiting: new Map() }
     shares.set(pool, share)
   }
   return share

@@ -35,6 +35,11 @@ export interface PublishOptions {
   contentType?: string | undefined
 }
 
+/** An item of `publishMany`: an event's type and payload, and the options of `publish`. */
+export type PublishItem<Events = Record<string, unknown>> = {
+  [Type in keyof Events & string]: { type: Type; data: Events[Type] } & PublishOptions
+}[keyof Events & string]
+
 export interface Publication {
   eventId: string
   decided: 'created' | 'duplicate'
@@ -65,6 +70,8 @@ export class PublishError extends Error {
     readonly code: 'conflict' | 'refused',
     /** When a full queue is expected to have room. */
     readonly retryAfterSeconds: number | null,
+    /** The indexes of the items that `publishMany` did not publish. It published the others. */
+    readonly unpublished: readonly number[] = [0],
   ) {
     const reasons = {
       conflict: 'its key is in use with a different payload, type, destination, version or channels. Use a new key',
@@ -75,6 +82,18 @@ export class PublishError extends Error {
 }
 
 type PublishRow = (Publication | { decided: PublishError['code'] }) & { roomIn: number | null }
+
+/** The types of the SQL arguments that are not text. */
+const SQL_TYPES: Record<string, string> = {
+  payload: 'json',
+  event_id: 'json',
+  key: 'json',
+  items: 'json',
+  delay: 'interval',
+  at: 'timestamptz',
+  occurred_at: 'timestamptz',
+  version: 'integer',
+}
 
 /** Publishes jobs or webhooks in the caller's transaction. `Events` maps event types to payloads. */
 export class Publisher<Events = Record<string, unknown>> {
@@ -91,58 +110,101 @@ export class Publisher<Events = Record<string, unknown>> {
     data: Events[Type],
     options: PublishOptions,
   ): Promise<Publication> {
+    const [publication] = await this.callPublish(db, 'publish', this.fields(type, data, options), [type])
+    return publication
+  }
+
+  /** Publish events with one statement, and return their results in order. Throw a `PublishError` if any is not published. */
+  async publishMany(db: Connection, events: readonly PublishItem<Events>[]): Promise<Publication[]> {
+    const items = events.map(({ type, data, ...options }) => {
+      const { body, ...fields } = this.fields(type, data, options)
+      return { ...fields, body: body && decodeText(body) }
+    })
+    return items.length ? this.callPublish(db, 'publish_many', { items }, events.map(({ type }) => type)) : []
+  }
+
+  /** Cancel an event's deliveries. Its key stays in use. */
+  async cancel(db: Connection, { tenant, key, reason }: CancelOptions): Promise<Cancellation> {
+    const { call, values } = this.functionCall('cancel', { tenant: requireTenant(tenant), key: requireKey(key), reason })
+    return (await queryRow(db, `SELECT * FROM ${call}`, values)) as Cancellation
+  }
+
+  /** Return the SQL arguments of one event. */
+  private fields(type: string, data: unknown, options: PublishOptions) {
     const {
       tenant, key, delay, at, version, sequence, onDead, destination, channels, scope, occurredAt, contentType, ...others
     } = options
     const [unknownOption] = Object.keys(others)
     if (unknownOption) throw new TypeError(`publish has no option "${unknownOption}"`)
-    const { call, values } = this.functionCall('publish', [
-      ['event_type => ?', type],
-      data instanceof Uint8Array
-        ? ["body => decode(?, 'base64')", Buffer.from(data).toString('base64')]
-        : ['payload => ?::json', JSON.stringify(data ?? null)],
-      ['tenant => ?', requireTenant(tenant)],
-      ['event_id => ?::json', encodeKey(key)],
-      ['delay => ?::interval', encodeDelay(delay)],
-      ['at => ?::timestamptz', at?.toISOString()],
-      ['version => ?::integer', version?.toString()],
-      ['sequence => ?', sequence],
-      ['on_dead => ?', onDead],
-      ['destination => ?', destination ?? this.options.destination],
-      ['channels => ARRAY(SELECT json_array_elements_text(?::json))', channels && JSON.stringify(channels)],
-      ['scope => ?', scope],
-      ['occurred_at => ?::timestamptz', occurredAt?.toISOString()],
-      ['content_type => ?', contentType],
-    ])
-    const columns = `event_id AS "eventId", decided, deliveries, room_in AS "roomIn", ${this.schema}.warning(event_id)`
-    const { roomIn, ...result } = (await queryRow(db, `SELECT ${columns} FROM ${call}`, values)) as PublishRow
-    if (result.decided !== 'created' && result.decided !== 'duplicate') {
-      throw new PublishError(type, result.decided, roomIn)
+    return {
+      event_type: type,
+      body: data instanceof Uint8Array ? data : undefined,
+      payload: data instanceof Uint8Array ? undefined : (data ?? null),
+      tenant: requireTenant(tenant),
+      event_id: requireKey(key),
+      delay: encodeInterval('delay', delay),
+      at: at?.toISOString(),
+      version,
+      sequence,
+      on_dead: onDead,
+      destination: destination ?? this.options.destination,
+      channels,
+      scope,
+      occurred_at: occurredAt?.toISOString(),
+      content_type: contentType,
     }
-    if (result.warning) process.emitWarning(result.warning, 'RedriveWarning')
-    return result
   }
 
-  /** Cancel an event's deliveries. Its key stays in use. */
-  async cancel(db: Connection, { tenant, key, reason }: CancelOptions): Promise<Cancellation> {
-    const { call, values } = this.functionCall('cancel', [
-      ['tenant => ?', requireTenant(tenant)],
-      ['key => ?::json', encodeKey(key)],
-      ['reason => ?', reason],
-    ])
-    return (await queryRow(db, `SELECT * FROM ${call}`, values)) as Cancellation
+  private async callPublish(db: Connection, name: string, args: object, types: string[]): Promise<[Publication, ...Publication[]]> {
+    const { call, values } = this.functionCall(name, args)
+    const row = `json_build_object('eventId', event_id, 'decided', decided, 'deliveries', deliveries, 'roomIn', room_in,
+      'warning', ${this.schema}.warning(event_id))`
+    const statement = `SELECT json_agg(${row} ORDER BY ordinality) AS rows FROM ${call} WITH ORDINALITY`
+    const { rows } = (await queryRow(db, statement, values)) as { rows: PublishRow[] }
+    const unpublished = rows.flatMap(({ decided }, index) => (decided === 'created' || decided === 'duplicate' ? [] : [index]))
+    const publications = rows.map(({ roomIn, ...result }, index) => {
+      if (result.decided === 'created' || result.decided === 'duplicate') return result
+      throw new PublishError(String(types[index]), result.decided, roomIn, unpublished)
+    })
+    for (const warning of new Set(publications.map(({ warning }) => warning))) {
+      if (warning) process.emitWarning(warning, 'RedriveWarning')
+    }
+    return publications as [Publication, ...Publication[]]
   }
 
-  /** Build a call of a ledger function. An undefined argument keeps its SQL default. */
-  private functionCall(name: string, args: [sql: string, value: string | undefined][]) {
+  /** Build a call of a ledger function. A missing argument keeps its SQL default. */
+  private functionCall(name: string, args: object) {
     const values: string[] = []
     const named: string[] = []
-    for (const [sql, value] of [...args, ['environment => ?', this.options.environment] as const]) {
-      if (value === undefined) continue
-      values.push(value)
-      named.push(sql.replace('?', () => `$${values.length}::text`))
+    for (const [argument, value] of Object.entries<unknown>({ ...args, environment: this.options.environment })) {
+      if (value === undefined || (value === null && argument !== 'payload')) continue
+      const [sql, text] = encodeArgument(argument, value, `$${values.length + 1}::text`)
+      values.push(text)
+      named.push(`${argument} => ${sql}`)
     }
     return { call: `${this.schema}.${name}(${named.join(', ')})`, values }
+  }
+}
+
+/** Return an argument's SQL expression, and the text to send as its `parameter`. */
+function encodeArgument(name: string, value: unknown, parameter: string): [sql: string, text: string] {
+  if (value instanceof Uint8Array) return [`decode(${parameter}, 'base64')`, Buffer.from(value).toString('base64')]
+  if (name === 'channels') return [`ARRAY(SELECT json_array_elements_text(${parameter}::json))`, encodeJson(value)]
+  const type = SQL_TYPES[name] ?? 'text'
+  return [`${parameter}::${type}`, type === 'json' ? encodeJson(value) : String(value)]
+}
+
+// The ledger rejects half of a surrogate pair, which slice() can leave. JSON.stringify escapes only such halves.
+function encodeJson(value: unknown): string {
+  const json = JSON.stringify(value) as string | undefined
+  return (json ?? 'null').replace(/\\\\|(\\ud[89a-f]..)/g, (match, surrogate) => (surrogate ? '\ufffd' : match))
+}
+
+function decodeText(body: Uint8Array): string {
+  try {
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(body)
+  } catch {
+    throw new TypeError('publishMany cannot send bytes that are not UTF-8. Use publish for this event')
   }
 }
 
@@ -152,15 +214,18 @@ function requireTenant(tenant: unknown): string {
 }
 
 // PostgreSQL would read '5000' as seconds, and '5:00' as hours.
-function encodeDelay(delay: PublishOptions['delay']): string | undefined {
-  if (typeof delay === 'number') return `${Math.ceil(delay) / 1000} seconds`
-  if (typeof delay !== 'string' || /[a-z]|:.*:/i.test(delay)) return delay
-  throw new TypeError(`delay '${delay}' has no unit. Pass a number of milliseconds, or a string such as '5 seconds'`)
+function encodeInterval(name: string, value: number | string | undefined): string | undefined {
+  if (typeof value === 'number') return `${Math.ceil(value) / 1000} seconds`
+  if (typeof value !== 'string' || /[a-z]|:.*:/i.test(value)) return value
+  throw new TypeError(`${name} '${value}' has no unit. Pass a number of milliseconds, or a string such as '5 seconds'`)
 }
 
-// JSON.stringify alone would turn undefined and NaN into null, and so give different jobs the same key.
-function encodeKey(key: unknown): string {
-  if (Array.isArray(key)) return `[${Array.from(key, encodeKey).join(',')}]`
-  if (typeof key === 'string' || typeof key === 'boolean' || Number.isSafeInteger(key)) return JSON.stringify(key)
+// Encoding would turn undefined and NaN into null, and half of an emoji into U+FFFD, and so give different jobs the same key.
+function requireKey(key: unknown): Key {
+  if (Array.isArray(key)) return Array.from(key, requireKey)
+  if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) {
+    throw new TypeError(`key ${JSON.stringify(key)} has half of a surrogate pair. Cut the string between characters`)
+  }
+  if (typeof key === 'string' || typeof key === 'boolean' || Number.isSafeInteger(key)) return key as Key
   throw new TypeError(`key must consist of strings, safe integers and booleans, not ${String(key)} (${typeof key})`)
 }

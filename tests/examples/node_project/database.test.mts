@@ -22,7 +22,7 @@ const pools = {
   'postgres.js 3': postgres3(DATABASE_URL, { max: 4, transform: postgres3.camel }),
 }
 
-const newJob = (): Job => ({ id: randomUUID(), type: 'job', version: null, tenant: 'acme', data: null })
+const newJob = (): Job => ({ id: randomUUID(), type: 'job', version: null, tenant: 'acme', data: null, attempt: 1 })
 const newKey = () => ({ tenant: 'acme', key: randomUUID() })
 const execute = async (db: Connection, text: string, ...values: string[]) =>
   'unsafe' in db ? db.unsafe(text, values) : (await db.query(text, values)).rows
@@ -84,6 +84,19 @@ for (const [name, pool] of Object.entries(pools)) {
       await assert.rejects(elsewhere.publish(pool, 'job', {}, newKey()), { code: 'RD002' })
     })
 
+    test('publishMany equals publish, and keeps the order of its items', async () => {
+      const options = { at: new Date(), occurredAt: new Date(1e12), version: 3, channels: ['a'], scope: 'eu', sequence: name }
+      const items = [
+        ...[{ b: "é😀\0'\\", a: [1.5] }, 'text', 0, null, undefined].map((data) => ({ data, delay: 1500 })),
+        { data: Buffer.from('\ufeffé'), contentType: 'text/plain', onDead: 'block' as const, ...options },
+      ].map((item) => ({ type: 'job', ...newKey(), ...item }))
+      const results = await jobs.publishMany(pool, items)
+      for (const [index, { type, data, ...rest }] of items.entries()) {
+        assert.equal(results[index]?.decided, 'created')
+        assert.deepEqual(await jobs.publish(pool, type, data, rest), { ...results[index], decided: 'duplicate' })
+      }
+    })
+
     test('SQL errors are named by class and SQLSTATE', async () => {
       const { fetch } = createHandler({ secret, jobs: { job: ({ data }) => execute(pool, String(data)) }, onError() {} })
       for (const [data, code] of [['SELECT missing', '42703'], ['TABLE missing', '42P01']]) {
@@ -109,7 +122,6 @@ for (const [name, pool] of Object.entries(pools)) {
       const run = deduplicated(async (_, db) => {
         await write(job, db)
         await assert.rejects(otherInstance(job), DelayedError)
-        await deduplicated(() => assert.rejects(run(job), DelayedError))(newJob()) // with the jobs' half in use
       })
       for (const attempt of [run, run, otherInstance]) await attempt(job)
       assert.equal(await effects(job), 1)
@@ -292,6 +304,33 @@ test("an error in a pg callback's query fails the job, although COMMIT only roll
   await assert.rejects(attempt(newJob()), /Await/)
 })
 
+test('publishMany names the items that it did not publish', async () => {
+  const [used, fresh] = [{ type: 'job', data: 1, ...newKey() }, { type: 'job', data: 1, ...newKey() }]
+  assert.deepEqual(await jobs.publishMany(admin, []), [])
+  await jobs.publishMany(admin, [used])
+  await assert.rejects(jobs.publishMany(admin, [fresh, { ...used, data: new Uint8Array([255]) }]), TypeError)
+  await assert.rejects(jobs.publishMany(admin, [fresh, { ...used, data: 2 }]), { code: 'conflict', unpublished: [1] })
+  assert.equal((await jobs.publishMany(admin, [fresh]))[0]?.decided, 'duplicate')
+})
+
+test('half of a surrogate pair in a payload becomes U+FFFD', async () => {
+  const payload = (half: string) => ({ [half]: [`a${half}`, `\\${half}`, '\\ud83d', '😀'] })
+  const key = newKey()
+  await jobs.publish(admin, 'job', payload('😀'.slice(0, 1)), key)
+  assert.equal((await jobs.publish(admin, 'job', payload('\ufffd'), key)).decided, 'duplicate')
+  assert.equal((await jobs.publishMany(admin, [{ type: 'job', data: payload('😀'.slice(1)), ...key }]))[0]?.decided, 'duplicate')
+})
+
+test('an object with a query method must return { rows }, or it is refused before it writes', async () => {
+  const key = newKey()
+  const query = (text: string, values: string[]) => admin.query(text, values)
+  for (const db of [undefined, {}, { query: async (text: string, values: string[]) => (await query(text, values)).rows }]) {
+    await assert.rejects(jobs.publish(db as never, 'job', {}, key), /adapt/)
+    await assert.rejects(once(db as never, () => {})(newJob()), /adapt/)
+  }
+  assert.equal((await jobs.publish({ query }, 'job', {}, key)).decided, 'created')
+})
+
 test('a full queue throws', async () => {
   await jobs.publish(admin, 'job', {}, { tenant: 'full', key: 1 })
   await assert.rejects(jobs.publish(admin, 'job', {}, { tenant: 'full', key: 2 }), { code: 'refused' })
@@ -316,7 +355,7 @@ test('a delay without a unit is refused', async () => {
 
 test('missing tenants, incomplete keys and unknown options are refused', async () => {
   const tenants = [undefined, null, ''].map((tenant) => ({ tenant }))
-  const keys = [undefined, ['a', undefined], ['a', NaN], 2 ** 53].map((key) => ({ key }))
+  const keys = [undefined, ['a', undefined], ['a', NaN], 2 ** 53, '😀'.slice(1)].map((key) => ({ key }))
   for (const invalid of [...tenants, ...keys]) {
     const options = { ...newKey(), ...invalid } as never
     await assert.rejects(jobs.publish(admin, 'job', {}, options), TypeError)

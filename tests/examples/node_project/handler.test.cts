@@ -27,6 +27,7 @@ function signed(route: string, fields = {}, key = secret('a'), time = new Date()
   const body = JSON.stringify({ ...envelope, ...fields })
   const headers = {
     'content-type': 'application/json',
+    'redrive-attempt': '1.12',
     'webhook-id': 'dlv_1',
     'webhook-timestamp': String(Math.floor(time.getTime() / 1000)),
     'webhook-signature': new Webhook(key).sign('dlv_1', time, body),
@@ -59,7 +60,18 @@ describe('handler', () => {
       assert.deepEqual(await send(route, { type: 'redrive.test' }), { status: 204 })
       assert.deepEqual(await send(route), { status: 204 })
       await send(route, { data: undefined, data_base64: '/wA=' }, secret('b'))
-      assert.deepEqual(jobs, [envelope.data, Buffer.from([255, 0])].map((data) => ({ ...envelope, id: 'dlv_1', data })))
+      assert.deepEqual(jobs, [envelope.data, Buffer.from([255, 0])].map((data) => ({ ...envelope, id: 'dlv_1', data, attempt: 12 })))
+    })
+
+    test(`${route}: a duplicate is refused while its job runs`, async () => {
+      let duplicate: unknown
+      run = async () => {
+        run = () => {}
+        duplicate = await send(route)
+      }
+      assert.deepEqual(await send(route), { status: 204 })
+      assert.deepEqual(duplicate, { status: 409, outcome: 'delay', seconds: 30 })
+      assert.deepEqual(await send(route), { status: 204 })
     })
 
     test(`${route}: the response has the outcome`, async () => {
@@ -99,6 +111,23 @@ describe('handler', () => {
     }
   })
 
+  test('the message has the causes, even after a long message', async () => {
+    const refusals = new AggregateError([new Error('refused ::1'), new RangeError('refused\n127.0.0.1')])
+    const thrown = new TypeError('fetch failed', { cause: refusals })
+    refusals.cause = thrown
+    const causes = 'caused by AggregateError; caused by Error: refused ::1; caused by RangeError: refused 127.0.0.1'
+    assert.deepEqual((await fail(thrown)).error, { name: 'TypeError', message: `fetch failed; ${causes}`, stack: thrown.stack })
+    assert.match((await fail(new Error('x'.repeat(9000), { cause: 'the reason' }))).error.message.slice(0, 500), /the reason/)
+    assert.ok((await fail(new AggregateError(Array.from({ length: 9000 }, () => new Error('x'.repeat(900)))))).error.message.length < 1000)
+  })
+
+  test('a plain object is reported as JSON', async () => {
+    const thrown: Record<string, unknown> = { status: 402, id: 1n }
+    thrown.self = thrown
+    assert.equal((await fail(thrown)).error.message, '{"status":402,"id":"1","self":"[repeated]"}')
+    assert.equal((await fail(new Error('failed', { cause: [{ status: 402 }] }))).error.message, 'failed; caused by [{"status":402}]')
+  })
+
   test('a huge error is truncated and keeps its frames', async () => {
     const reply = await fail(new Error('$&😀'.repeat(100_000)))
     assert.ok(Buffer.byteLength(JSON.stringify(reply)) < 12_000)
@@ -121,7 +150,17 @@ describe('handler', () => {
     assert.deepEqual(await send('plain', { type: 'redrive.test' }), { status: 204 })
   })
 
-  test('a missing secret fails at startup', () => {
-    for (const secret of [undefined, '', [], 'whsec_']) assert.throws(() => createHandler({ secret, jobs: {} }))
+  test('a missing secret fails each request, and a malformed one fails at startup', async (t) => {
+    t.mock.method(console, 'error', () => {})
+    for (const secret of [undefined, '', []]) {
+      const response = await createHandler({ secret, jobs: { run: () => assert.fail() } }).fetch(signed('fetch'))
+      assert.deepEqual([response.status, JSON.parse(await response.text()).error.name], [500, 'SecretNotSet'])
+    }
+    assert.throws(() => createHandler({ secret: 'whsec_', jobs: {} }))
+  })
+
+  test('the Express handler throws in a Fetch server, which would take a return for a success', (t) => {
+    t.mock.method(console, 'error', () => {})
+    assert.throws(() => handler.express(signed('fetch') as never, {} as never), /handler\.fetch/)
   })
 })

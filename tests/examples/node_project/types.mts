@@ -19,6 +19,9 @@ jobs.publish(pool, 'receipt', { order: '1' }, options)
 jobs.publish(pool, 'refund', { order: 1 }, options)
 // @ts-expect-error the tenant may be undefined
 jobs.publish(pool, 'receipt', { order: 1 }, { key: 1, tenant: process.env.TENANT })
+jobs.publishMany(pool, [{ type: 'receipt', data: { order: 1 }, ...options }])
+// @ts-expect-error wrong payload
+jobs.publishMany(pool, [{ type: 'receipt', data: { order: '1' }, ...options }])
 
 createHandler<Jobs>({ secret, jobs: { receipt: once(pool, (job, db) => db.escapeLiteral(job.data.order.toFixed())) } })
 createHandler<Jobs>({ secret, jobs: { receipt: once(postgres3(), (job, sql) => sql`SELECT ${job.data.order}`) } })

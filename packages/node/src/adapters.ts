@@ -1,0 +1,153 @@
+// Adapters for ORMs. The types are structural, so no ORM is a dependency.
+
+import { DEFAULT_POOL_SIZE } from './pool-share.js'
+
+type Rows = readonly object[] | { rows: readonly object[] }
+type Run<Tx> = (tx: Tx) => Promise<void>
+
+export interface AdapterOptions {
+  /** The maximum number of connections in the client's pool. `once` holds at most half of them. */
+  poolSize?: number | undefined
+}
+
+/** How to use a database library, whose client is a `Db` and whose transactions are a `Tx`. */
+export interface Library<Db, Tx = Db> extends AdapterOptions {
+  /** Run a statement and return its rows. `$1`, `$2` and so on each occur once, in order. */
+  query: (db: Db | Tx, text: string, values: string[]) => PromiseLike<Rows>
+  /** For `once`: commit if `run` succeeds, and otherwise roll back and reject. */
+  transaction?: ((run: Run<Tx>) => PromiseLike<unknown>) | undefined
+  /** For `once`: the pool, if several clients share it. */
+  pool?: object | undefined
+}
+
+/** A library's client or transaction, for `publish`, `publishMany`, `cancel` and `once`. */
+export interface Adapter<Tx> {
+  query(text: string, values: string[]): Promise<{ rows: object[] }>
+  /** Used by `once`. */
+  readonly adapted: {
+    pool: object
+    poolSize: number | undefined
+    transaction: ((run: (tx: Tx, db: Adapter<Tx>) => Promise<void>) => PromiseLike<unknown>) | undefined
+  }
+}
+
+/** Adapt the client or transaction of any library. */
+export function adapt<Db extends object, Tx extends object = Db>(db: Db, library: Library<Db, Tx>): Adapter<Tx> {
+  const { query, transaction, pool = db, poolSize } = library
+  const wrap = (target: Db | Tx): Adapter<Tx> => ({
+    async query(text, values) {
+      const result = await query(target, text, values)
+      return { rows: [...('rows' in result ? result.rows : result)] }
+    },
+    adapted: { pool, poolSize, transaction: transaction && ((run) => transaction((tx) => run(tx, wrap(tx)))) },
+  })
+  return wrap(db)
+}
+
+/** Call a library's `sql` template tag, which binds the values as parameters. */
+function callTag<Query>(sql: Tag<Query>, text: string, values: string[]): Query {
+  const strings = text.split(/\$\d+(?=::text)/)
+  return sql(Object.assign(strings, { raw: strings }), ...values)
+}
+
+type Tag<Query> = (strings: TemplateStringsArray, ...values: string[]) => Query
+
+// Prisma's defaults would fail a job that runs for 5 seconds, or waits 2 seconds for a connection.
+const PRISMA_LIMITS = { timeout: 24 * 86_400_000, maxWait: 60_000 } // Node's timers end at 24.8 days.
+
+interface Prisma<Tx = never> {
+  $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
+  $transaction?(run: Run<Tx>, limits?: { timeout?: number; maxWait?: number }): PromiseLike<unknown>
+}
+
+/** Adapt a Prisma client or interactive transaction. `once` needs `poolSize`. */
+export function fromPrisma<Tx extends Pick<Prisma, '$queryRawUnsafe'>>(prisma: Prisma<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
+  const transaction = prisma.$transaction?.bind(prisma)
+  return adapt<Prisma<Tx>, Tx>(prisma, {
+    query: (db, text, values) => db.$queryRawUnsafe(text, ...values) as PromiseLike<Rows>,
+    transaction: transaction && ((run) => transaction(run, PRISMA_LIMITS)),
+    poolSize: options.poolSize,
+  })
+}
+
+interface DrizzleQueries<Query> {
+  execute(query: Query): PromiseLike<unknown>
+}
+
+interface Drizzle<Query, Tx> extends DrizzleQueries<Query> {
+  transaction(run: Run<Tx>): PromiseLike<unknown>
+  $client?: object
+}
+
+/** Adapt a Drizzle database or transaction. `sql` is the export of `drizzle-orm`. */
+export function fromDrizzle<Query, Tx extends DrizzleQueries<Query>>(
+  drizzle: Drizzle<Query, Tx>,
+  sql: Tag<Query>,
+  options: AdapterOptions = {},
+): Adapter<Tx> {
+  const pool: { options?: { max?: number } } | undefined = drizzle.$client
+  return adapt<Drizzle<Query, Tx>, Tx>(drizzle, {
+    query: (db, text, values) => db.execute(callTag(sql, text, values)) as PromiseLike<Rows>,
+    transaction: (run) => drizzle.transaction(run),
+    pool,
+    poolSize: options.poolSize ?? pool?.options?.max,
+  })
+}
+
+interface KyselyQueries {
+  withoutPlugins(): object
+}
+
+interface Kysely<Tx> extends KyselyQueries {
+  transaction(): { execute(run: Run<Tx>): PromiseLike<unknown> }
+}
+
+/** Adapt a Kysely instance or transaction. `sql` is the export of `kysely`. `once` needs `poolSize`. */
+export function fromKysely<Tx extends KyselyQueries>(
+  kysely: Kysely<Tx>,
+  sql: Tag<{ execute(db: object): PromiseLike<unknown> }>,
+  options: AdapterOptions = {},
+): Adapter<Tx> {
+  return adapt<Kysely<Tx>, Tx>(kysely, {
+    // A plugin could parse or rename the result.
+    query: (db, text, values) => callTag(sql, text, values).execute(db.withoutPlugins()) as PromiseLike<Rows>,
+    transaction: (run) => kysely.transaction().execute(run),
+    poolSize: options.poolSize,
+  })
+}
+
+interface TypeOrmQueries {
+  query(text: string, values: string[]): PromiseLike<unknown>
+}
+
+// TypeScript infers `Tx` only if this interface lists the same overloads as TypeORM.
+interface TypeOrm<Tx> extends TypeOrmQueries {
+  transaction?: {
+    (run: Run<Tx>): PromiseLike<unknown>
+    (isolation: never, run: Run<Tx>): PromiseLike<unknown>
+  }
+  options?: object
+}
+
+/** Adapt a TypeORM data source, entity manager or query runner. `once` needs the data source. */
+export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
+  const settings: { poolSize?: number; extra?: { max?: number } } | undefined = source.options
+  return adapt<TypeOrm<Tx>, Tx>(source, {
+    query: (db, text, values) => db.query(text, values) as PromiseLike<Rows>,
+    transaction: source.transaction?.bind(source),
+    poolSize: options.poolSize ?? (settings && (settings.extra?.max ?? settings.poolSize ?? DEFAULT_POOL_SIZE)),
+  })
+}
+
+const ADAPTER_BY_MEMBER = {
+  $queryRawUnsafe: 'fromPrisma(db)',
+  selectDistinctOn: 'fromDrizzle(db, sql)',
+  selectFrom: 'fromKysely(db, sql)',
+  createQueryBuilder: 'fromTypeOrm(db)',
+  hasTable: 'fromTypeOrm(db)', // a query runner
+}
+
+/** Return the call that adapts an ORM's object, or undefined for any other object. */
+export function neededAdapter(db: unknown): string | undefined {
+  return Object.entries(ADAPTER_BY_MEMBER).find(([member]) => member in Object(db))?.[1]
+}

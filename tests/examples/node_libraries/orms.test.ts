@@ -1,0 +1,215 @@
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { after, describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type Adapter, type Connection, DelayedError, type Job, once } from '@redrive/node'
+import { fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from '@redrive/node'
+import { sql as drizzleSql } from 'drizzle-orm'
+import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
+import { integer, pgTable } from 'drizzle-orm/pg-core'
+import { drizzle as drizzlePostgres } from 'drizzle-orm/postgres-js'
+import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, sql as kyselySql } from 'kysely'
+import pg from 'pg'
+import postgres from 'postgres'
+import { DataSource, EntitySchema } from 'typeorm'
+import { jobs, knex, prisma, url } from './app.js'
+import { fromKnex } from './with-knex.js'
+
+const newPool = () => new pg.Pool({ connectionString: url, max: 4, allowExitOnIdle: true })
+const admin = newPool()
+await admin.query('CREATE TABLE redrive_handled (id text PRIMARY KEY); CREATE TABLE orders (id int, receipt text)')
+
+const orders = pgTable('orders', { id: integer() })
+const [drizzle, drizzleJs] = [drizzlePg(newPool()), drizzlePostgres(postgres(url, { max: 4 }))]
+const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()]
+const kysely = new Kysely<{ orders: { id: number } }>({ dialect: new PostgresDialect({ pool: newPool() }), plugins })
+const Order = new EntitySchema<{ id: number }>({ name: 'orders', columns: { id: { type: 'int', primary: true } } })
+const typeOrm = await new DataSource({ type: 'postgres', url, poolSize: 4, entities: [Order] }).initialize()
+
+let lastId = 0
+const newJob = () => ({ id: randomUUID(), type: 'job', data: ++lastId }) as Job<number>
+const newKey = () => ({ tenant: 'acme', key: randomUUID() })
+const count = async (id: number) => (await admin.query('SELECT FROM orders WHERE id = $1', [id])).rowCount
+const untilNotDelayed = (attempt: () => Promise<void>): Promise<void> =>
+  attempt().catch((error) => (error instanceof DelayedError ? untilNotDelayed(attempt) : Promise.reject(error)))
+
+/** `pool` gives the other functions the type of the library's transactions, so this also tests the inference. */
+function testLibrary<Tx extends object>(
+  name: string,
+  client: object,
+  pool: () => Adapter<Tx>,
+  library: {
+    fix: string
+    begin: (run: (tx: NoInfer<Tx>) => Promise<void>) => Promise<unknown>
+    adapt: (tx: NoInfer<Tx>) => Connection
+    insert: (tx: NoInfer<Tx>, id: number) => PromiseLike<unknown>
+  },
+) {
+  const { fix, begin, adapt, insert } = library
+  const rollBack = (run: (tx: Tx) => Promise<unknown>) => assert.rejects(begin((tx) => run(tx).then(() => assert.fail('undo'))), /undo/)
+
+  describe(name, () => {
+    test("publish, publishMany and cancel follow the application's transaction", async () => {
+      const [id, first, second] = [++lastId, newKey(), newKey()]
+      const [data, at] = [{ snake_case: "$1 ? é😀'\\" }, new Date(Date.now() + 86_400_000)]
+      async function order(tx: Tx) {
+        await insert(tx, id)
+        const one = await jobs.publish(adapt(tx), 'job', data, { ...first, at })
+        const many = await jobs.publishMany(adapt(tx), [{ type: 'job', data, ...second }])
+        assert.deepEqual([one, ...many].map(({ decided }) => decided), ['created', 'created'])
+      }
+      await rollBack(order)
+      assert.equal(await count(id), 0)
+      await begin(order)
+      assert.equal(await count(id), 1)
+      assert.equal((await jobs.publish(admin, 'job', data, first)).decided, 'duplicate')
+
+      await rollBack((tx) => jobs.cancel(adapt(tx), first))
+      await begin(async (tx) => assert.equal((await jobs.cancel(adapt(tx), first)).cancelled, 1))
+      assert.deepEqual(await jobs.cancel(pool(), first), { cancelled: 0, running: 0, finished: 1 })
+    })
+
+    test("once commits a job's changes and its next job together, and only once", async () => {
+      const [job, next] = [newJob(), newKey()]
+      const run = (last: () => unknown) =>
+        once(pool(), async (_, tx) => {
+          assert.equal((await jobs.publish(adapt(tx), 'job', null, next)).decided, 'created')
+          await assert.rejects(once(admin, () => {})(job), DelayedError)
+          return [insert(tx, job.data), last()]
+        })(job)
+      await assert.rejects(run(async () => assert.fail('undo')), /undo/)
+      assert.equal(await count(job.data), 0)
+      await run(() => {})
+      await run(assert.fail)
+      assert.equal(await count(job.data), 1)
+      assert.equal((await jobs.publish(admin, 'job', null, next)).decided, 'duplicate')
+    })
+
+    test('a swallowed SQL error fails the job', async () => {
+      const job = newJob()
+      await assert.rejects(once(pool(), (_, tx) => jobs.publish(adapt(tx), 'bad type', null, newKey()).catch(() => {}))(job))
+      await once(pool(), (_, tx) => insert(tx, job.data))(job)
+      assert.equal(await count(job.data), 1)
+    })
+
+    test('a burst of jobs that need a second connection holds half of the pool', async () => {
+      let [running, peak, reachHalf] = [0, 0, () => {}]
+      const half = new Promise<void>((resolve) => (reachHalf = resolve))
+      async function readThroughPool() {
+        peak = Math.max(peak, ++running)
+        if (running === 2) reachHalf()
+        await half
+        await pool().query('SELECT 1', [])
+        running -= 1
+      }
+      await Promise.all(Array.from({ length: 8 }, newJob).map((job) => untilNotDelayed(() => once(pool(), readThroughPool)(job))))
+      assert.equal(peak, 2)
+    })
+
+    test('an object without its adapter is refused before it writes', async () => {
+      const [key, refusal] = [newKey(), (error: unknown) => error instanceof TypeError && error.message.includes(fix)]
+      async function refuses(db: object) {
+        await assert.rejects(jobs.publish(db as never, 'job', null, key), refusal)
+        await assert.rejects(jobs.cancel(db as never, key), refusal)
+      }
+      await refuses(client)
+      await begin(refuses)
+      await assert.rejects(async () => once(client as never, () => {})(newJob()), refusal)
+      assert.equal((await jobs.publish(admin, 'job', null, key)).decided, 'created')
+    })
+  })
+}
+
+describe('ORMs', { timeout: 300_000 }, () => {
+  after(() => Promise.all([prisma.$disconnect(), drizzleJs.$client.end(), typeOrm.destroy(), knex.destroy()]))
+
+  testLibrary('Prisma', prisma, () => fromPrisma(prisma, { poolSize: 4 }), {
+    fix: 'fromPrisma',
+    begin: (run) => prisma.$transaction(run, { timeout: 120_000, maxWait: 120_000 }),
+    adapt: (tx) => fromPrisma(tx),
+    insert: (tx, id) => tx.order.create({ data: { id } }),
+  })
+  testLibrary('Drizzle with pg', drizzle, () => fromDrizzle(drizzle, drizzleSql), {
+    fix: 'fromDrizzle',
+    begin: (run) => drizzle.transaction(run),
+    adapt: (tx) => fromDrizzle(tx, drizzleSql),
+    insert: (tx, id) => tx.insert(orders).values({ id }),
+  })
+  testLibrary('Drizzle with postgres.js', drizzleJs, () => fromDrizzle(drizzleJs, drizzleSql), {
+    fix: 'fromDrizzle',
+    begin: (run) => drizzleJs.transaction(run),
+    adapt: (tx) => fromDrizzle(tx, drizzleSql),
+    insert: (tx, id) => tx.insert(orders).values({ id }),
+  })
+  testLibrary('Kysely', kysely, () => fromKysely(kysely, kyselySql, { poolSize: 4 }), {
+    fix: 'fromKysely',
+    begin: (run) => kysely.transaction().execute(run),
+    adapt: (tx) => fromKysely(tx, kyselySql),
+    insert: (tx, id) => tx.insertInto('orders').values({ id }).execute(),
+  })
+  testLibrary('TypeORM', typeOrm, () => fromTypeOrm(typeOrm), {
+    fix: 'fromTypeOrm',
+    begin: (run) => typeOrm.transaction(run),
+    adapt: (tx) => fromTypeOrm(tx),
+    insert: (tx, id) => tx.insert(Order, { id }),
+  })
+  testLibrary("the manual's adapter for Knex", knex, () => fromKnex(knex, 4), {
+    fix: 'adapt(',
+    begin: (run) => knex.transaction(run),
+    adapt: (tx) => fromKnex(tx),
+    insert: (tx, id) => tx('orders').insert({ id }),
+  })
+
+  test("the manual's Prisma recipe publishes and runs a job", async () => {
+    const { receipt } = await import('./with-prisma.js')
+    await receipt({ ...newJob(), data: { order: 1001 } })
+    assert.deepEqual(await prisma.order.findUnique({ where: { id: 1001 } }), { id: 1001, receipt: 'sent' })
+  })
+
+  test("a job outlasts Prisma's transaction timeout", async () => {
+    const job = newJob()
+    await once(fromPrisma(prisma, { poolSize: 4 }), (_, tx) => sleep(5200).then(() => tx.order.create({ data: { id: job.data } })))(job)
+    assert.equal(await count(job.data), 1)
+  })
+
+  test("TypeORM's query runner needs its adapter too", async (t) => {
+    const [runner, key] = [typeOrm.createQueryRunner(), newKey()]
+    t.after(() => runner.release())
+    await runner.startTransaction()
+    await assert.rejects(jobs.publish(runner, 'job', null, key), /fromTypeOrm/)
+    await jobs.publish(fromTypeOrm(runner), 'job', null, key)
+    await runner.rollbackTransaction()
+    assert.equal((await jobs.publish(admin, 'job', null, key)).decided, 'created')
+  })
+
+  test('a returned query that has not run fails the job', async () => {
+    await assert.rejects(once(fromKysely(kysely, kyselySql, { poolSize: 4 }), (_, tx) => tx.deleteFrom('orders'))(newJob()), /execute/)
+    await assert.rejects(once(fromTypeOrm(typeOrm), (_, tx) => [tx.createQueryBuilder().delete().from(Order)])(newJob()), /execute/)
+  })
+
+  test('once does not guess the size of a pool', () => {
+    const pools: Adapter<object>[] = [
+      fromPrisma(prisma),
+      fromKysely(kysely, kyselySql),
+      fromTypeOrm(typeOrm.manager),
+      fromDrizzle(drizzlePg(new pg.Client()), drizzleSql),
+    ]
+    for (const pool of pools) assert.throws(() => once(pool, () => {}), /poolSize/)
+  })
+})
+
+// Compiled, but never run.
+export function mistakes() {
+  // @ts-expect-error no adapter
+  jobs.publish(typeOrm.manager, 'job', null, newKey())
+  // @ts-expect-error the other library's tag
+  fromKysely(kysely, drizzleSql)
+  // @ts-expect-error unknown model
+  once(fromPrisma(prisma), (_, tx) => tx.invoice)
+  // @ts-expect-error unknown column
+  once(fromDrizzle(drizzle, drizzleSql), (_, tx) => tx.insert(orders).values({ total: 1 }))
+  // @ts-expect-error unknown table
+  once(fromKysely(kysely, kyselySql), (_, tx) => tx.deleteFrom('invoices'))
+  // @ts-expect-error unknown method
+  once(fromTypeOrm(typeOrm), (_, tx) => tx.initialize())
+}
