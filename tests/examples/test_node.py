@@ -20,6 +20,7 @@ import pytest
 from tests.support.cli_rig import ok, spawn, wait_for_exit
 from tests.support.node_package import TSC, link_node_modules, run_program
 from tests.support.services.needs import required
+from tests.support.services.nginx import MAIN
 from tests.support.services.process import free_port
 from tests.support.waiting import until
 from tests.support.wording import mentions
@@ -225,3 +226,44 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
             ("delivered", count)
         ]
         assert conn.execute("TABLE redrive_handled").rowcount == count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("limit_s", "job_s", "timeout_s"), [(1, 3, 6), pytest.param(15, 45, 60, marks=pytest.mark.full)]
+)
+def test_job_that_outlasts_its_proxy_runs_once_and_is_delivered(
+    guide: Guide, monkeypatch: pytest.MonkeyPatch, limit_s: int, job_s: int, timeout_s: int
+) -> None:
+    slow_job = f"""'jobs.slow': once(pool, async ({{ attempt, signal }}) => {{
+      await pool.query('INSERT INTO orders VALUES ($1)', [attempt])
+      await new Promise((resolve) => setTimeout(resolve, {job_s} * 1000))
+      signal.throwIfAborted()
+    }}),
+    'jobs.stuck': ({{ signal }}) => new Promise((resolve) => signal.addEventListener('abort', resolve))
+      .then(() => pool.query("INSERT INTO orders VALUES (0, $1)", [signal.reason.name])),"""
+    server, port = Path("server.mjs"), free_port()
+    server.write_text(server.read_text().replace("jobs: {", "jobs: {" + slow_job))
+    with Path("redrive.toml").open("a") as settings:
+        settings.write(f'[services.jobs.types."jobs.slow"]\ntimeout = "{timeout_s}s"\nbase = "1s"\n')
+        settings.write(f'[services.jobs.types."jobs.stuck"]\ntimeout = "{job_s}s"\nmax_attempts = 1\n')
+    monkeypatch.setenv("JOBS_URL", f"http://127.0.0.1:{port}/jobs")
+    location = f"proxy_pass http://127.0.0.1:{guide.port}; proxy_read_timeout {limit_s}s;"
+    Path("site.conf").write_text(f"server {{ listen 127.0.0.1:{port}; location / {{ {location} }} }}")
+    Path("nginx.conf").write_text(MAIN)
+    nginx = [str(required("nginx")), "-p", str(Path.cwd()), "-c", "nginx.conf", "-g", "error_log stderr;"]
+    with ExitStack() as stack:
+        stack.callback(stack.enter_context(subprocess.Popen(nginx)).terminate)
+        until(lambda: is_listening(port))
+        conn = stack.enter_context(guide.running())
+        conn.execute("SELECT redrive.publish('jobs.slow', '{}', '1')")
+        state = "SELECT disposition FROM redrive.delivery_state"
+        until(lambda: conn.execute(state).fetchall() == [(Disposition.DELIVERED,)], timeout_s=180)
+        first, second, *_ = conn.execute("SELECT status, started_at FROM redrive.attempt ORDER BY 2").fetchall()
+        assert first[0] == 504
+        assert second[1] - first[1] >= timeout_s * 1_000_000
+        assert conn.execute("SELECT id FROM orders").fetchall() == [(1,)]
+
+        conn.execute("SELECT redrive.publish('jobs.stuck', '{}', '2')")
+        aborted = "SELECT receipt FROM orders WHERE id = 0"
+        until(lambda: conn.execute(aborted).fetchall() == [("TimeoutError",)], timeout_s=180)

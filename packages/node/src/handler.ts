@@ -4,6 +4,7 @@ import { AlreadyRunningError, DelayedError, type Reply, replyToError, setupError
 import { type Chunks, type Handler, type Incoming, mount } from './servers.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
+const MAX_TIMER_MS = 2 ** 31 - 1 // Node runs a longer timer at once.
 const NO_SECRET = "secret is not set. Pass the service's whsec_ secret to createHandler"
 const BODY_TOO_LARGE = setupError(413, 'BodyTooLarge', "the request exceeds the handler's maxBodyBytes. Raise it")
 const BODY_ALREADY_READ = setupError(
@@ -41,15 +42,18 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     if (!chunks) return BODY_ALREADY_READ
     const body = await readBody(chunks, maxBodyBytes)
     if (!body) return BODY_TOO_LARGE
-    const job = verify(verifiers, body, headers)
-    if (!job) return { status: 401 }
-    if (running.has(job.id)) return replyToError(new AlreadyRunningError())
+    const verified = verify(verifiers, body, headers)
+    if (!verified) return { status: 401 }
+    if (running.has(verified.id)) return replyToError(new AlreadyRunningError())
+    const { signal, timer } = startDeadline(headers['redrive-timeout'])
+    const job = { ...verified, signal }
     senderChecks.set(job, hasSenderLeft)
     running.add(job.id)
     try {
       return await runJob(job)
     } finally {
       running.delete(job.id)
+      clearTimeout(timer)
     }
   }
 
@@ -86,7 +90,7 @@ async function readBody(chunks: Chunks, maxBytes: number): Promise<Buffer | unde
 }
 
 /** Return the job if any of the secrets has signed it. */
-function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, string>): Job | undefined {
+function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, string>): Omit<Job, 'signal'> | undefined {
   const id = headers['webhook-id']
   if (!id) return undefined
   const attempt = Number(headers['redrive-attempt']?.split('.')[1]) || 1 // The header is `generation.number`.
@@ -100,6 +104,18 @@ function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, stri
     }
   }
   return undefined
+}
+
+/** Return a signal that aborts after the timeout, if there is one, and its timer. */
+function startDeadline(seconds: string | undefined): { signal: AbortSignal; timer?: NodeJS.Timeout } {
+  const controller = new AbortController()
+  const { signal } = controller
+  const milliseconds = Number(seconds) * 1000
+  if (!(milliseconds > 0 && milliseconds <= MAX_TIMER_MS)) return { signal }
+  function abort(): void {
+    controller.abort(new DOMException(`the job exceeded its timeout of ${Number(seconds)} seconds`, 'TimeoutError'))
+  }
+  return { signal, timer: setTimeout(abort, milliseconds) }
 }
 
 function logError(error: unknown, job: Job): void {

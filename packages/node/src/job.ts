@@ -15,6 +15,8 @@ export interface Job<Data = unknown> {
   data: Data
   /** The attempt's number, from 1. A delay does not increase it, and a replay restarts it. */
   attempt: number
+  /** Aborts when the job's timeout has passed. A closed connection does not abort it. */
+  signal: AbortSignal
 }
 
 /** For each received job, a function that returns whether its request's connection has closed. */

@@ -22,7 +22,7 @@ const pools = {
   'postgres.js 3': postgres3(DATABASE_URL, { max: 4, transform: postgres3.camel }),
 }
 
-const newJob = (): Job => ({ id: randomUUID(), type: 'job', version: null, tenant: 'acme', data: null, attempt: 1 })
+const newJob = (): Job => ({ id: randomUUID(), type: 'job', version: null, tenant: 'acme', data: null, attempt: 1, signal: new AbortController().signal })
 const newKey = () => ({ tenant: 'acme', key: randomUUID() })
 const execute = async (db: Connection, text: string, ...values: string[]) =>
   'unsafe' in db ? db.unsafe(text, values) : (await db.query(text, values)).rows

@@ -51,8 +51,8 @@ describe('handler', () => {
 
   for (const route of ['fetch', 'plain', 'raw', 'kept']) {
     test(`${route}: only verified requests within the size limit run`, async () => {
-      const jobs: Job[] = []
-      run = (job) => jobs.push(job)
+      const jobs: object[] = []
+      run = ({ signal, ...job }) => jobs.push(job)
       assert.deepEqual(await send(route, {}, secret('c')), { status: 401 })
       assert.deepEqual(await send(route, { type: 'unknown' }, secret('c')), { status: 401 })
       assert.deepEqual(await send(route, {}, secret('a'), new Date(1e12)), { status: 401 })
@@ -84,6 +84,21 @@ describe('handler', () => {
       assert.deepEqual([status, outcome], [422, 'permanent'])
     })
   }
+
+  test("the signal aborts at the job's timeout, and not without one or after the job", async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] })
+    async function abortReason(timeout: string | undefined, jobMs: number) {
+      const [request, signals] = [signed('fetch'), [] as AbortSignal[]]
+      if (timeout) request.headers.set('redrive-timeout', timeout)
+      run = ({ signal }) => (signals.push(signal), t.mock.timers.tick(jobMs))
+      await handler.fetch(request)
+      t.mock.timers.tick(1e9)
+      return signals[0]!.reason?.name
+    }
+    assert.equal(await abortReason('1.5', 1500), 'TimeoutError')
+    assert.equal(await abortReason('1.5', 1499), undefined)
+    for (const timeout of [undefined, 'soon', '9999999']) assert.equal(await abortReason(timeout, 1e9), undefined)
+  })
 
   test('a parsed body is reported without a stack', async () => {
     const { status, error } = await send('parsed')
