@@ -21,6 +21,14 @@ export interface PublishOptions {
   delay?: number | string | undefined
   /** The earliest time of the first attempt. */
   at?: Date | undefined
+  /** Merge this call into the key's pending job, if there is one. The key matches no running or finished job. */
+  ifPending?: 'keep' | 'replace' | 'reschedule' | undefined
+  /** Merge calls, and run the job this long after the last one. Milliseconds or an interval. */
+  debounce?: number | string | undefined
+  /** The longest that `debounce` postpones a job (default ten periods). Milliseconds or an interval. */
+  maxWait?: number | string | undefined
+  /** From 0, the highest, to 3 (default 2). */
+  priority?: number | undefined
   /** The payload's version. */
   version?: number | undefined
   /** Events with the same sequence are delivered one at a time, in order. */
@@ -90,9 +98,12 @@ const SQL_TYPES: Record<string, string> = {
   key: 'json',
   items: 'json',
   delay: 'interval',
+  debounce: 'interval',
+  max_wait: 'interval',
   at: 'timestamptz',
   occurred_at: 'timestamptz',
   version: 'integer',
+  priority: 'integer',
 }
 
 /** Publishes jobs or webhooks in the caller's transaction. `Events` maps event types to payloads. */
@@ -123,7 +134,7 @@ export class Publisher<Events = Record<string, unknown>> {
     return items.length ? this.callPublish(db, 'publish_many', { items }, events.map(({ type }) => type)) : []
   }
 
-  /** Cancel an event's deliveries. Its key stays in use. */
+  /** Cancel an event's deliveries, or the key's pending job. The key stays in use, except with `ifPending` or `debounce`. */
   async cancel(db: Connection, { tenant, key, reason }: CancelOptions): Promise<Cancellation> {
     const { call, values } = this.functionCall('cancel', { tenant: requireTenant(tenant), key: requireKey(key), reason })
     return (await queryRow(db, `SELECT * FROM ${call}`, values)) as Cancellation
@@ -132,7 +143,8 @@ export class Publisher<Events = Record<string, unknown>> {
   /** Return the SQL arguments of one event. */
   private fields(type: string, data: unknown, options: PublishOptions) {
     const {
-      tenant, key, delay, at, version, sequence, onDead, destination, channels, scope, occurredAt, contentType, ...others
+      tenant, key, delay, at, ifPending, debounce, maxWait, priority, version, sequence, onDead, destination, channels, scope,
+      occurredAt, contentType, ...others
     } = options
     const [unknownOption] = Object.keys(others)
     if (unknownOption) throw new TypeError(`publish has no option "${unknownOption}"`)
@@ -144,6 +156,10 @@ export class Publisher<Events = Record<string, unknown>> {
       event_id: requireKey(key),
       delay: encodeInterval('delay', delay),
       at: at?.toISOString(),
+      if_pending: ifPending,
+      debounce: encodeInterval('debounce', debounce),
+      max_wait: encodeInterval('maxWait', maxWait),
+      priority,
       version,
       sequence,
       on_dead: onDead,

@@ -5,6 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { after, describe, test } from 'node:test'
 import { type Connection, createHandler, DelayedError, type Job, once, PermanentError, Publisher } from '@redrive/node'
+import type { Publication, PublishOptions } from '@redrive/node'
 import pg from 'pg'
 import postgres from 'postgres'
 import postgres3 from 'postgres3'
@@ -330,6 +331,36 @@ test('an object with a query method must return { rows }, or it is refused befor
   }
   assert.equal((await jobs.publish({ query }, 'job', {}, key)).decided, 'created')
 })
+
+type Publish = (data: unknown, options: PublishOptions) => Promise<Publication | undefined>
+const publishers: Record<string, Publish> = {
+  publish: (data, options) => jobs.publish(admin, 'job', data, options),
+  publishMany: async (data, options) => (await jobs.publishMany(admin, [{ type: 'job', data, ...options }]))[0],
+}
+for (const [name, publish] of Object.entries(publishers)) {
+  const newest = 'SELECT priority, available_at FROM queue.delivery_state ORDER BY seq DESC LIMIT 1'
+  const hoursUntilDue = async () => Math.round(((await admin.query(newest)).rows[0].available_at / 1000 - Date.now()) / 3_600_000)
+
+  test(`${name} merges calls into a pending job, until it is cancelled`, async () => {
+    const key = newKey()
+    const decide = async (data: number, options: Partial<PublishOptions>) => (await publish(data, { ...key, ...options }))?.decided
+    assert.equal(await decide(1, { ifPending: 'keep', delay: '2 hours' }), 'created')
+    assert.equal(await decide(1, { ifPending: 'keep' }), 'duplicate')
+    await assert.rejects(decide(2, { ifPending: 'keep' }), { code: 'conflict' })
+    assert.deepEqual([await decide(2, { ifPending: 'replace' }), await hoursUntilDue()], ['created', 2])
+    assert.deepEqual([await decide(2, { ifPending: 'reschedule', delay: '5 hours' }), await hoursUntilDue()], ['duplicate', 5])
+    assert.equal((await jobs.cancel(admin, key)).cancelled, 1)
+    assert.equal(await decide(2, { ifPending: 'keep' }), 'created')
+  })
+
+  test(`${name} passes debounce, maxWait and priority`, async () => {
+    const options = { ...newKey(), maxWait: '3 hours', priority: 0 }
+    assert.deepEqual([(await publish(1, { ...options, debounce: 3_600_000 }))?.decided, await hoursUntilDue()], ['created', 1])
+    assert.deepEqual([(await publish(1, { ...options, debounce: '2 hours' }))?.decided, await hoursUntilDue()], ['duplicate', 2])
+    assert.equal((await admin.query(newest)).rows[0].priority, 0)
+    await assert.rejects(publish(1, { ...options, debounce: '5000' }), /debounce/)
+  })
+}
 
 test('a full queue throws', async () => {
   await jobs.publish(admin, 'job', {}, { tenant: 'full', key: 1 })
