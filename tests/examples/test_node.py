@@ -229,6 +229,27 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
 
 
 @pytest.mark.slow
+def test_service_gets_the_death_of_its_job_with_the_declared_type(guide: Guide) -> None:
+    functions = """'jobs.import': () => Promise.reject(new PermanentError('no such file')),
+    'redrive.job.dead': (job) => pool.query('INSERT INTO orders VALUES (1, $1)', [JSON.stringify(job)]),"""
+    server, settings = Path("server.mjs"), Path("redrive.toml")
+    source = server.read_text().replace("once }", "once, PermanentError }")
+    server.write_text(source.replace("jobs: {", "jobs: {" + functions))
+    settings.write_text(settings.read_text().replace('"jobs.**"', '"jobs.**", "redrive.job.dead"'))
+    with guide.running() as conn:
+        conn.execute("""SELECT redrive.publish('jobs.import', '{"file": 7}', '["import", 7]', 'acme')""")
+        until(lambda: conn.execute("TABLE orders").rowcount == 1)
+        ((event,),) = conn.execute("SELECT receipt::json FROM orders")
+    dead = event["data"]
+    assert (event["tenant"], dead["type"], dead["attempts"]) == ("acme", "jobs.import", 1)
+    assert (dead["error"], dead["data"]) == ("PermanentError", {"file": 7})
+    Path("dead.mts").write_text(
+        f"import type {{ DeadJob }} from '@redrive/node'\nconst job: DeadJob = {json.dumps(dead)}"
+    )
+    run_program(Path.cwd(), "Node.js", TSC, "--noEmit", "--strict", "--skipLibCheck", "--module", "node16", "dead.mts")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit_s", "job_s", "timeout_s"), [(1, 3, 6), pytest.param(15, 45, 60, marks=pytest.mark.full)]
 )

@@ -49,7 +49,8 @@ def test_types_match_real_requests_and_the_manual_and_reject_wrong_payloads(proj
     requests = [json.loads(body) for path, _, body in saas.hooks.seen if path == "/jobs"]
     (project / "health.mts").write_text(
         "import type { HealthEvents, JobRequest } from '@redrive/node'\n"
-        "const requests: { [Type in keyof HealthEvents]: JobRequest<HealthEvents[Type]> } = "
+        "type Types = Exclude<keyof HealthEvents, 'redrive.job.dead'>\n"  # test_node.py has that one
+        "const requests: { [Type in Types]: JobRequest<HealthEvents[Type]> } = "
         + json.dumps({request["type"]: request for request in requests})
     )
     for page in ("start", "reference"):  # test_node_libraries.py has the blocks that start with a file's name

@@ -2,7 +2,7 @@ export { adapt, fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from './adapt
 export type { Adapter, AdapterOptions, Library } from './adapters.js'
 export type { Connection } from './database.js'
 export { createHandler, type HandlerOptions } from './handler.js'
-export type { DestinationDisabled, EndpointHealth, HealthEvents, Job, JobFunctions, JobRequest } from './job.js'
+export type { DeadJob, DestinationDisabled, EndpointHealth, HealthEvents, Job, JobFunctions, JobRequest } from './job.js'
 export { once, type OnceOptions } from './once.js'
 export { DelayedError, PermanentError } from './outcome.js'
 export { PublishError, Publisher } from './publisher.js'

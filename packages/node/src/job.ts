@@ -46,10 +46,29 @@ export interface DestinationDisabled {
   reason: string
 }
 
+/** One of the service's own jobs, which has been dead-lettered. */
+export interface DeadJob<Data = unknown> {
+  /** The job's delivery ID. */
+  id: string
+  type: string
+  /** The job's key as text, such as `import/7` for `['import', 7]`. */
+  key: string
+  cause: string
+  category: string
+  /** The name of the last error. */
+  error: string | null
+  attempts: number
+  /** An ISO 8601 timestamp. */
+  died_at: string
+  /** The job's payload, or null if it is not JSON or has been erased. */
+  data: Data | null
+}
+
 /** The events that redrive itself publishes. */
 export interface HealthEvents {
   'redrive.endpoint.failing': EndpointHealth<'failing'>
   'redrive.endpoint.recovered': EndpointHealth<'recovered'>
   'redrive.endpoint.disabled': EndpointHealth<'disabled'>
   'redrive.destination.disabled': DestinationDisabled
+  'redrive.job.dead': DeadJob
 }

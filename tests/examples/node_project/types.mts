@@ -25,6 +25,7 @@ jobs.publishMany(pool, [{ type: 'receipt', data: { order: '1' }, ...options }])
 
 createHandler<Jobs>({ secret, jobs: { receipt: once(pool, (job, db) => db.escapeLiteral(job.data.order.toFixed())) } })
 createHandler<Jobs>({ secret, jobs: { receipt: once(postgres3(), (job, sql) => sql`SELECT ${job.data.order}`) } })
+createHandler<Jobs>({ secret, jobs: { receipt() {}, 'redrive.job.dead': ({ data }) => data.attempts.toFixed() } })
 // @ts-expect-error a type has no function
 createHandler<Jobs>({ secret, jobs: {} })
 // @ts-expect-error unknown field
