@@ -27,20 +27,30 @@ NEXT_ROUTE = "app/jobs/route.js"
 SECRET = "whsec_" + "a" * 32
 
 
-@pytest.mark.slow
-def test_jobs_commit_and_roll_back_through_each_orm_and_run_in_each_framework(tmp_path: Path, database: str) -> None:
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
     project = shutil.copytree(LIBRARIES, tmp_path / "project", ignore=shutil.ignore_patterns("node_modules"))
     link_node_modules(project, LIBRARIES)
     for name, source in manual_recipes().items():
         if name != NEXT_ROUTE:
             (project / name).write_text(source)
-    with Redrive(database) as app:
-        app.init()
-    ok("destination", "add", "jobs", "https://jobs.test/", "--internal", "--ledger", database)
     # Only migrations use the schema engine. Naming any file stops Prisma from downloading it.
     offline = {"PRISMA_SCHEMA_ENGINE_BINARY": str(required("Node.js")), "CHECKPOINT_DISABLE": "1"}
     run_program(project, "Node.js", "node_modules/prisma/build/index.js", "generate", "--no-hints", **offline)
-    run_program(project, "Node.js", TSC)
+    return project
+
+
+@pytest.mark.full
+def test_adapters_and_recipes_have_the_types_of_each_library(project: Path) -> None:
+    run_program(project, "Node.js", TSC, "--noEmit")
+
+
+@pytest.mark.slow
+def test_jobs_commit_and_roll_back_through_each_orm_and_run_in_each_framework(project: Path, database: str) -> None:
+    with Redrive(database) as app:
+        app.init()
+    ok("destination", "add", "jobs", "https://jobs.test/", "--internal", "--ledger", database)
+    run_program(project, "Node.js", TSC, "--noCheck", "--noResolve")
     run_program(project, "Node.js", "orms.test.js", DATABASE_URL=database)
     run_program(project, "Node.js", "frameworks.test.js", DATABASE_URL=database)
 

@@ -59,7 +59,7 @@ export function mount(handle: (request: Incoming) => Promise<Reply>): Handler {
 }
 
 function isNodeRequest(request: unknown): request is IncomingMessage {
-  return 'iterator' in Object(request)
+  return 'resume' in Object(request)
 }
 
 /** Return Node's response, and stop Fastify from sending its own. */

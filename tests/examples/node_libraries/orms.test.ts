@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Adapter, type Connection, DelayedError, type Job, once } from '@redrive/node'
+import { type Adapter, DelayedError, type Job, once } from '@redrive/node'
 import { fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from '@redrive/node'
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
@@ -15,7 +15,8 @@ import { DataSource, EntitySchema } from 'typeorm'
 import { jobs, knex, prisma, url } from './app.js'
 import { fromKnex } from './with-knex.js'
 
-const newPool = () => new pg.Pool({ connectionString: url, max: 4, allowExitOnIdle: true })
+const newPool = () =>
+  new pg.Pool({ connectionString: url, max: 4, allowExitOnIdle: true }).on('connect', (client) => client.on('error', () => {}))
 const admin = newPool()
 await admin.query('CREATE TABLE redrive_handled (id text PRIMARY KEY); CREATE TABLE orders (id int, receipt text)')
 
@@ -41,7 +42,7 @@ function testLibrary<Tx extends object>(
   library: {
     fix: string
     begin: (run: (tx: NoInfer<Tx>) => Promise<void>) => Promise<unknown>
-    adapt: (tx: NoInfer<Tx>) => Connection
+    adapt: (tx: NoInfer<Tx>) => Adapter<unknown>
     insert: (tx: NoInfer<Tx>, id: number) => PromiseLike<unknown>
   },
 ) {
@@ -89,6 +90,14 @@ function testLibrary<Tx extends object>(
       const job = newJob()
       await assert.rejects(once(pool(), (_, tx) => jobs.publish(adapt(tx), 'bad type', null, newKey()).catch(() => {}))(job))
       await once(pool(), (_, tx) => insert(tx, job.data))(job)
+      assert.equal(await count(job.data), 1)
+    })
+
+    test('a lost connection fails the attempt, and the retry runs', async () => {
+      const job = newJob()
+      const disconnect = (tx: Tx) => adapt(tx).query('SELECT pg_terminate_backend(pg_backend_pid())', [])
+      await assert.rejects(once(pool(), (_, tx) => insert(tx, job.data).then(() => disconnect(tx)))(job))
+      await untilNotDelayed(() => once(pool(), (_, tx) => insert(tx, job.data))(job))
       assert.equal(await count(job.data), 1)
     })
 
