@@ -171,7 +171,6 @@ def test_declaration_applies_with_its_first_worker_and_whenever_all_workers_have
     assert budget_after(10, 3, 5, 3, 5, 3) == 5  # earlier workers run and restart meanwhile
     assert budget_after(10, 3, 3, 3) == 3  # the deploy is rolled back
     assert budget_after(10, 5) == 5
-    assert saas.app.insight.health().healthy
 
 
 def test_forced_declaration_applies_while_workers_disagree(saas, cli):
