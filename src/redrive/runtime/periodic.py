@@ -180,10 +180,9 @@ def _service_duties(app: Application) -> Iterator[Duty]:
 
 def _maintain_services(app: Application, services: DeclaredServices, stop: threading.Event) -> bool:
     """Keep the application's services in effect, and tell them about their dead jobs."""
-    has_announced = announce_deaths(app.ledger, app.publish_system_event, stop)
     for change in services.apply(is_worker=True):
         _log.warning("applied the configuration of service %s", change)  # info is hidden by default
-    return has_announced
+    return announce_deaths(app.ledger, app.publish_system_event, stop)
 
 
 def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:

@@ -33,7 +33,7 @@ _LATE_COMMIT_US: Final = 5 * MINUTE
 _PAGE_SIZE: Final = 500
 
 
-class _Death(NamedTuple):
+class _DeadJob(NamedTuple):
     number: int
     delivery_id: bytes
     generation: int
@@ -121,7 +121,7 @@ def _read_starts(tx: Tx) -> dict[str, int]:
     }
 
 
-def _find_unannounced(ledger: Ledger, destination: str, since_at: int) -> Iterator[_Death]:
+def _find_unannounced(ledger: Ledger, destination: str, since_at: int) -> Iterator[_DeadJob]:
     earlier = ledger.read_sync(lambda tx: tx.rows(sql("job_deaths_start"), (since_at - _LATE_COMMIT_US,)))
     after = earlier[0][0] if earlier else 0
     while True:
@@ -134,8 +134,8 @@ def _find_unannounced(ledger: Ledger, destination: str, since_at: int) -> Iterat
         after = deaths[-1].number
 
 
-def _read_page(destination: str, after: int, since_at: int, tx: Tx) -> tuple[list[_Death], set[bytes]]:
+def _read_page(destination: str, after: int, since_at: int, tx: Tx) -> tuple[list[_DeadJob], set[bytes]]:
     """Return a page of dead letters, and the IDs of their events that exist."""
-    deaths = list(map(_Death._make, tx.rows(sql("job_deaths_page"), (destination, after, since_at, _PAGE_SIZE))))
+    deaths = list(map(_DeadJob._make, tx.rows(sql("job_deaths_page"), (destination, after, since_at, _PAGE_SIZE))))
     event_ids = b"".join(death.event_id for death in deaths)
     return deaths, {bytes(raw_id) for (raw_id,) in (tx.rows(sql("events_among"), (event_ids,)) if deaths else ())}

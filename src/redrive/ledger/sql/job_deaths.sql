@@ -5,7 +5,7 @@
 SELECT dead_letter FROM {schema}.dead_letter WHERE died_at + 0 < $1::bigint ORDER BY dead_letter DESC LIMIT 1
 
 -- name: job_deaths_page
--- A destination's open dead letters, as job_deaths._Death. $1 destination $2 after this one $3 died from $4 limit
+-- A destination's open dead letters, as job_deaths._DeadJob. $1 destination $2 after this one $3 died from $4 limit
 SELECT l.dead_letter, d.delivery_id, l.generation, l.tenant, e.event_type, e.event_key, l.cause, l.category, l.attempts,
        l.died_at,
        (SELECT CASE WHEN a.status IS NULL AND a.generation = l.generation THEN a.excerpt END FROM {schema}.attempt a
