@@ -5,7 +5,7 @@ import socket
 from itertools import pairwise
 
 import pytest
-from tests.support.engine_support import SECRET
+from tests.support.engine_support import SECRET, Receiver
 
 from redrive import AddressPolicy
 from redrive.domain.units import MINUTE, SECOND
@@ -73,6 +73,17 @@ def test_job_that_never_connects_expires(saas, closed_port):
     assert (letter.cause, letter.ambiguous) == ("age_exhausted", False)
 
 
+@pytest.mark.parametrize(("status", "disposition"), [(401, "delivered"), (403, "dead")])
+def test_single_attempt_job_survives_a_refused_signature(saas, status, disposition):
+    declare(saas, jobs={"max_attempts": 1})
+    saas.hooks.answers["/jobs"] = status
+    (job,) = saas.publish("jobs.import").deliveries
+    saas.work()
+    saas.hooks.answers["/jobs"] = 204
+    saas.work(after=600)
+    assert saas.app.operations.show(job).disposition == disposition
+
+
 def test_refused_connection_to_a_customer_uses_an_attempt(saas, closed_port):
     saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
     saas.acme.create(f"http://127.0.0.1:{closed_port}/hooks")
@@ -122,7 +133,9 @@ def test_service_is_told_once_about_each_death_of_its_own_jobs(saas):
         "key": "import/7",
         "cause": "attempts_exhausted",
         "category": "http_5xx",
+        "outcome": "retryable",
         "error": None,
+        "message": None,
         "attempts": 1,
         "died_at": None,
         "data": {"file": 7},
@@ -132,6 +145,26 @@ def test_service_is_told_once_about_each_death_of_its_own_jobs(saas):
         (DEAD, "zenith"),
     ]
     assert [request["type"] for request in requests(saas, "/quiet")] == ["quiet.job"]
+
+
+def test_death_has_the_stored_message_and_tells_an_unknown_outcome_apart(saas):
+    def respond(received, number):
+        request = json.loads(received.body)
+        if request["type"] == DEAD:
+            deaths[request["data"]["type"]] = [request["data"][field] for field in ("outcome", "error", "message")]
+            return 204
+        report = {"outcome": "error", "error": {"name": "ZipError", "message": 'bad "zip"'}}
+        return (500, {}, json.dumps(report).encode()) if request["type"] == "jobs.broken" else 504
+
+    deaths = {}
+    saas.app._task_defaults = {"store_error_message": True}
+    with Receiver(respond) as service:
+        declare(saas, jobs={"url": service.url("/jobs"), "job_types": ["jobs.**", DEAD], "max_attempts": 1})
+        saas.publish("jobs.broken")
+        saas.publish("jobs.slow")
+        for _ in range(2):
+            saas.work(after=1)
+    assert deaths == {"jobs.broken": ["retryable", "ZipError", 'bad "zip"'], "jobs.slow": ["unknown", None, None]}
 
 
 def test_expiry_and_a_failed_replay_are_announced(saas):

@@ -55,8 +55,12 @@ export interface DeadJob<Data = unknown> {
   key: string
   cause: string
   category: string
+  /** The last attempt's outcome, or null if there was none. After `unknown`, the job may have succeeded. */
+  outcome: 'retryable' | 'permanent' | 'unknown' | null
   /** The name of the last error. */
   error: string | null
+  /** The message of the last error, if the server sets `store_error_message`. */
+  message: string | null
   attempts: number
   /** An ISO 8601 timestamp. */
   died_at: string

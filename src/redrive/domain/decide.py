@@ -95,7 +95,7 @@ def decide(
     - An attempt that never started does not count, except for every 20th consecutive local fault. A local
       fault with the flag ``TOLD_TO_WAIT`` never counts.
     - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
-    - A request that could not connect to a service does not count, but lengthens the backoff as if it did.
+    - A request that a service never started does not count, but lengthens the backoff as if it did.
     - A job that its service may still be running waits until its timeout has passed.
     - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
     - A stop at a new checkpoint is a snooze without a wait.
@@ -193,7 +193,7 @@ def _decide_counted_attempt(
             ambiguous=ambiguous,
             flags=flags,
         )
-    delay_us = policy.delay(delivery.attempt + delivery.unconnected, jitter_sample, outcome.retry_after_us)
+    delay_us = policy.delay(delivery.attempt + delivery.unstarted, jitter_sample, outcome.retry_after_us)
     if outcome.may_be_running:
         delay_us = max(delay_us, outcome.retry_after_us or 0)
     if flags._value_ & _SNOOZED:

@@ -177,8 +177,8 @@ class DeliverySnapshot(NamedTuple):
     own_faults: int = 0
     ambiguous: bool = False
     cancel_requested: bool = False
-    unconnected: int = 0
-    """Earlier requests that made no connection, and so left the attempt's number unused."""
+    unstarted: int = 0
+    """Earlier requests that a service never started, which left the attempt's number unused."""
 
 
 class NewDelivery(NamedTuple):

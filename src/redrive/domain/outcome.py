@@ -145,10 +145,10 @@ IMPORT_CATEGORIES: Final = frozenset(
     }
 )
 """The categories of failures that occurred in another system."""
-NO_CONNECTION: Final = frozenset(
-    {Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT}
+UNSTARTED: Final = frozenset(
+    {Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT, Category.CREDENTIAL_REFUSED}
 )
-"""The categories of requests for which no connection was made."""
+"""The categories of a service's requests that use no attempt: no connection was made, or the status was 401."""
 FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.DNS: "failed DNS resolution",
     Category.CONNECT: "was unreachable",
@@ -187,7 +187,7 @@ class Flag(enum.IntFlag):
     RULED_OUT = 32
     """A confirm function found that no earlier attempt took effect; then the attempt itself ran."""
     TOLD_TO_WAIT = 64
-    """The attempt was throttled, paused or unable to connect to a service. The next attempt reuses its number."""
+    """The attempt was throttled or paused, or its service never started it. The next attempt reuses its number."""
     SNOOZED = 128
     """The handler signalled ``Snooze``, or stopped at a new checkpoint. Always combined with ``TOLD_TO_WAIT``."""
     FINAL = 256

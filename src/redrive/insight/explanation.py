@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, is_http_job, runs_user_code
-from redrive.domain.outcome import FAILURE_TEXT, NO_CONNECTION, Category
+from redrive.domain.outcome import FAILURE_TEXT, UNSTARTED, Category
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.services import STILL_RUNNING, is_wrong_success
 from redrive.domain.text import plural
@@ -178,7 +178,7 @@ def request_count(view: DeliveryView) -> str:
         return ""
     if runs_user_code(view.handler):
         return f" ({plural(view.attempt + view.throttled, 'run')}, {view.throttled:,} snoozed or postponed)"
-    reason = "throttled or not sent" if view.last_category in NO_CONNECTION else "throttled"
+    reason = "throttled or not started" if view.last_category in UNSTARTED else "throttled"
     return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} {reason})"
 
 

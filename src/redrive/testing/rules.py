@@ -25,7 +25,7 @@ _FINAL_STATES: Final = {
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
 _LATE, _CONFIRMED, _POSTPONED, _SNOOZED = 1, 8, 64, 128
-_NO_CONNECTION: Final = ("dns", "connect", "tls", "proxy", "timeout_unsent")
+_UNSTARTED: Final = ("dns", "connect", "tls", "proxy", "timeout_unsent", "credential_refused")
 _GATEWAY_TIMEOUTS: Final = (504, 524)
 _DEFERRAL_US: Final = 1_000_000
 _BLOCKED_OFFSET_US: Final = 30_000_000_000_000_000
@@ -254,20 +254,20 @@ class GuaranteeRules:
             (row for row in reschedules if row["generation"] == generation and row["fence"] < before_fence), None
         )
 
-    def _count_unconnected_before(self, attempt: LedgerRow) -> int:
-        """Count the earlier requests that lengthen the backoff after one that could not connect to a service."""
-        if not (attempt["flags"] & _POSTPONED and attempt["category"] in _NO_CONNECTION):
+    def _count_unstarted_before(self, attempt: LedgerRow) -> int:
+        """Count the earlier requests that lengthen the backoff after one that a service never started."""
+        if not (attempt["flags"] & _POSTPONED and attempt["category"] in _UNSTARTED):
             return 0
         return sum(
             (row["generation"], row["number"]) == (attempt["generation"], attempt["number"])
             for row in self.by_fence
-            if row["fence"] < attempt["fence"] and row["category"] in _NO_CONNECTION
+            if row["fence"] < attempt["fence"] and row["category"] in _UNSTARTED
         )
 
     def _check_delay(self, attempt: LedgerRow) -> Iterator[str]:
         """Report a retry delay outside the range that the policy's backoff, jitter and Retry-After allow."""
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
-        exponent = attempt["number"] - 1 + self._count_unconnected_before(attempt)
+        exponent = attempt["number"] - 1 + self._count_unstarted_before(attempt)
         backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** exponent
         capped_backoff = int(min(backoff, policy["cap"]))
         min_delay, max_delay = (

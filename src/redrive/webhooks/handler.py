@@ -33,7 +33,7 @@ from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
 from redrive.webhooks.echoes import mask_echoes
-from redrive.webhooks.job_deaths import JOB_DEAD, add_job_payload
+from redrive.webhooks.job_deaths import JOB_DEAD, add_job_details
 from redrive.webhooks.job_envelope import wrap_job
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Fault, Observation, Response, TransportFailure
@@ -176,7 +176,7 @@ class WebhookHandler:
             _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, error_location)
             return _PAYLOAD_INVALID
         if lease.event_type == JOB_DEAD and destination.destination.is_internal:
-            body = await self._catalog.ledger.read(partial(add_job_payload, lease, body))
+            body = await self._catalog.ledger.read(partial(add_job_details, lease, body))
         was_confirm_called = False
         try:
             if guard.on_unknown is OnUnknown.CONFIRM:

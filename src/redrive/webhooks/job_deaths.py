@@ -1,7 +1,7 @@
 """Tells each service that subscribes to ``redrive.job.dead`` about its own dead-lettered jobs.
 
 The events are derived from the stored dead letters, so they cover every way in which a job can die, and a crash loses
-none. An event keeps no copy of the job's payload, which is added to each request and can therefore still be erased.
+none. The job's payload and error message are added to each request instead of the event, so they can still be erased.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class _DeadJob(NamedTuple):
     attempts: int
     died_at: int
     error: str | None
+    outcome: str | None
 
     @property
     def event_key(self) -> tuple[str, str, int]:
@@ -61,6 +62,7 @@ class _DeadJob(NamedTuple):
             "key": self.key,
             "cause": self.cause,
             "category": self.category,
+            "outcome": self.outcome,
             "error": self.error,
             "attempts": self.attempts,
             "died_at": format_iso(self.died_at),
@@ -94,18 +96,17 @@ def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: thread
     return has_published
 
 
-def add_job_payload(lease: Lease, body: bytes, tx: Tx) -> bytes:
-    """Return an event's body with the dead job's payload as ``data``, which is null if it is erased or not JSON."""
+def add_job_details(lease: Lease, body: bytes, tx: Tx) -> bytes:
+    """Return an event's body with the dead job's error ``message``, and its payload as ``data`` if that is JSON."""
     try:
         death = json.loads(body)
         delivery_id = from_text("dlv", death["id"])
     except (ValueError, TypeError, KeyError, AttributeError, InvalidInput):
         return body  # an application has published this type itself
-    rows = tx.rows(sql("job_deaths_payload"), (delivery_id, lease.tenant, lease.destination))
-    payload = next(
-        (bytes(payload) for content_type, payload in rows if payload and is_json_type(content_type)), b"null"
-    )
-    return b'%b,"data":%b}' % (body.rstrip().removesuffix(b"}"), payload)
+    rows = tx.rows(sql("job_deaths_details"), (delivery_id, lease.tenant, lease.destination))
+    content_type, payload, message = rows[0] if rows else ("", None, None)
+    data = bytes(payload) if payload and is_json_type(content_type) else b"null"
+    return b'%b,"message":%b,"data":%b}' % (body.rstrip().removesuffix(b"}"), json.dumps(message).encode(), data)
 
 
 def _read_times(tx: Tx, prefix: str) -> dict[str, int]:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.domain.gates import blocks_destination
-from redrive.domain.outcome import NO_CONNECTION, Category, Flag, Outcome, OutcomeKind
+from redrive.domain.outcome import UNSTARTED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.redaction import redact
 from redrive.domain.services import GATEWAY_TIMEOUTS, STILL_RUNNING
 from redrive.domain.signals import Permanent, Snooze
@@ -47,8 +47,8 @@ def classify_job(
 
     The request's ``credentials`` are masked in an error's message. From a declared service (``is_service``), a web page
     is not a success unless its status has an override. Its outcome is unknown, because a job can render one too.
-    A request to a declared service uses no attempt if no connection was made. After a gateway's timeout, the retry
-    waits for ``time_left_us``, the rest of the job's own timeout. Never raises.
+    A request to a declared service uses no attempt if no connection was made, or if its signature was refused. After a
+    gateway's timeout, the retry waits for ``time_left_us``, the rest of the job's own timeout. Never raises.
     """
     outcome = table.classify(observation, now_us)
     if isinstance(observation, Response) and not 200 <= observation.status < 300:
@@ -62,7 +62,7 @@ def classify_job(
             outcome = replace(outcome, kind=OutcomeKind.UNKNOWN, category=Category.BAD_RESPONSE)
     is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
     if is_service and is_retried:
-        if outcome.category in NO_CONNECTION:
+        if outcome.category in UNSTARTED and outcome.kind is OutcomeKind.RETRYABLE and outcome.status in (None, 401):
             return replace(outcome, flags=outcome.flags | Flag.TOLD_TO_WAIT)
         if outcome.status in GATEWAY_TIMEOUTS and time_left_us > (outcome.retry_after_us or 0):
             outcome = replace(outcome, retry_after_us=time_left_us, may_be_running=True)

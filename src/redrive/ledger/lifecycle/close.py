@@ -31,8 +31,8 @@ from redrive.domain.handlers import is_http_job
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import (
     DRAIN_EXCEEDED,
-    NO_CONNECTION,
     UNCHARGED,
+    UNSTARTED,
     WORKER_LOST,
     Category,
     Flag,
@@ -142,9 +142,9 @@ def close_one(
         if row.cancel_requested and c.outcome.excerpt and tx.rows(sql("payload_erased_at"), (c.seq,)):
             c = c._replace(outcome=replace(c.outcome, excerpt=None))  # the response may quote the erased payload
         retry_state = _retry_state(row)
-        if c.outcome.category in NO_CONNECTION and c.outcome.flags & Flag.TOLD_TO_WAIT:
-            ((unconnected,),) = tx.rows(sql("attempts_unconnected"), (c.seq, row.generation, row.attempt))
-            retry_state = retry_state._replace(unconnected=unconnected)
+        if c.outcome.category in UNSTARTED and c.outcome.flags & Flag.TOLD_TO_WAIT:
+            ((unstarted,),) = tx.rows(sql("attempts_unstarted"), (c.seq, row.generation, row.attempt))
+            retry_state = retry_state._replace(unstarted=unstarted)
         policy = load_policy(tx, row.policy_version)
         # Choose between finishing, retrying and dead-lettering. ``c.u`` is the random number for jitter.
         decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)

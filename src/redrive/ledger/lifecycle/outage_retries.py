@@ -1,6 +1,6 @@
 """End the backoff of the jobs that could not reach an internal destination, once it has returned.
 
-A job skips its backoff only once, and not before its last attempt unless its last request made no connection. An
+A job skips its backoff only once, and not before its last attempt unless its last request used no attempt. An
 unstable service therefore cannot use up its budget.
 """
 

@@ -13,7 +13,7 @@ from redrive.domain.delivery import Disposition, ReasonCode
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import has_registered_destinations, is_http_job
 from redrive.domain.identity import from_text, to_text
-from redrive.domain.outcome import NO_CONNECTION, Category
+from redrive.domain.outcome import UNSTARTED, Category
 from redrive.domain.pending import REPLACES
 from redrive.domain.services import GATEWAY_TIMEOUTS
 from redrive.errors import NotFound
@@ -297,8 +297,8 @@ class _Timeline:
         ]
         if at_checkpoint := attempt.category == Category.SHUTDOWN and "snoozed" in attempt.flags:
             notes = ["stopped at a checkpoint, does not count as an attempt"]
-        elif attempt.category in NO_CONNECTION and "told_to_wait" in attempt.flags:
-            notes = ["never sent, does not count as an attempt"]
+        elif attempt.category in UNSTARTED and "told_to_wait" in attempt.flags:
+            notes = ["never started, does not count as an attempt"]
         notes_text = f" ({', '.join(notes)})" if notes else ""
         detail = result_text(attempt.category, attempt.status, attempt.error, attempt.location)
         self.add(

@@ -54,10 +54,10 @@ SELECT count(*), min(started_at), max(ended_at), (SELECT delivery_id FROM {schem
 FROM {schema}.attempt
 WHERE seq = $1::bigint AND generation = $2::integer
 
--- name: attempts_unconnected
--- The requests with an attempt's number that made no connection. $1 seq $2 generation $3 number
+-- name: attempts_unstarted
+-- The requests with an attempt's number that their service never started. $1 seq $2 generation $3 number
 SELECT count(*) FROM {schema}.attempt a
-WHERE a.seq = $1::bigint AND a.generation = $2::integer AND a.number = $3::integer AND {is_unconnected}
+WHERE a.seq = $1::bigint AND a.generation = $2::integer AND a.number = $3::integer AND {is_unstarted}
 
 -- name: attempt_insert
 INSERT INTO {schema}.attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category,

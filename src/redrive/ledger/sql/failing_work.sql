@@ -154,7 +154,7 @@ WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = $1::bigi
   AND (SELECT a.next_at = s.available_at AND a.retry_after IS NULL AND (a.status = 503 OR a.category IN
               ('dns', 'connect', 'tls', 'proxy', 'timeout_unsent', 'connection_lost', 'http_gateway')
               OR ($7::bigint = 1 AND (a.status <> 429 OR a.category = 'bad_response')))
-              AND (s.attempt BETWEEN 1 AND s.max_attempts - 2 OR {is_unconnected})
+              AND (s.attempt BETWEEN 1 AND s.max_attempts - 2 OR {is_unstarted})
        FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence)
   AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq AND {transition_code} = $4::text) = 0
 LIMIT $5::bigint

@@ -161,7 +161,7 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
-                                 OR (s.fence - s.disposition >= $4::integer AND {is_unconnected})
+                                 OR (s.fence - s.disposition >= $4::integer AND {is_unstarted})
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
               -- A delivery that is being replayed keeps its sequence waiting, but not because it is failing.
@@ -214,7 +214,7 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
-                                 OR (s.fence - s.disposition >= ?4 AND {is_unconnected})
+                                 OR (s.fence - s.disposition >= ?4 AND {is_unstarted})
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
               -- A delivery that is being replayed keeps its sequence waiting, but not because it is failing.

@@ -9,6 +9,8 @@ SELECT dead_letter FROM {schema}.dead_letter WHERE died_at + 0 < $1::bigint ORDE
 SELECT l.dead_letter, d.delivery_id, l.generation, l.tenant, e.event_type, e.event_key, l.cause, l.category, l.attempts,
        l.died_at,
        (SELECT CASE WHEN a.status IS NULL AND a.generation = l.generation THEN a.excerpt END FROM {schema}.attempt a
+        WHERE a.seq = l.seq ORDER BY a.fence DESC LIMIT 1),
+       (SELECT CASE WHEN a.generation = l.generation THEN a.outcome END FROM {schema}.attempt a
         WHERE a.seq = l.seq ORDER BY a.fence DESC LIMIT 1)
 FROM (SELECT * FROM {schema}.dead_letter
       WHERE dead_letter > $2::bigint AND destination || '' = $1::text AND state || '' = 'open' AND died_at + 0 >= $3::bigint
@@ -17,9 +19,11 @@ JOIN {schema}.delivery d ON d.seq = l.seq
 JOIN {schema}.event e ON e.event_seq = d.event_seq
 ORDER BY l.dead_letter
 
--- name: job_deaths_payload
--- The content type and payload of a tenant's job at a destination. $1 delivery_id $2 tenant $3 destination
-SELECT e.content_type, e.payload FROM {schema}.event e
-WHERE e.event_seq = (SELECT d.event_seq FROM {schema}.delivery d
-                     WHERE d.seq = (SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = $1::bytea)
-                       AND d.tenant || '' = $2::text AND d.destination || '' = $3::text)
+-- name: job_deaths_details
+-- The content type, payload and last error message of a tenant's job at a destination.
+-- $1 delivery_id $2 tenant $3 destination
+SELECT e.content_type, e.payload, (SELECT a.message FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
+FROM {schema}.delivery d
+JOIN {schema}.event e ON e.event_seq = d.event_seq
+WHERE d.seq = (SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = $1::bytea)
+  AND d.tenant || '' = $2::text AND d.destination || '' = $3::text
