@@ -19,6 +19,7 @@ from redrive.alerts.surges.tenants import find_streaks, largest_cluster
 from redrive.alerts.surges.wording import describe_surge
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.units import MINUTE
 from redrive.ledger.stats.failures import destination_names
 
 _OUTAGE_TENANTS: Final = 3
@@ -104,8 +105,9 @@ def _find_destination_rises(
 
 
 def _first_at(rise: Rise, failures: Iterable[CountedFailure]) -> int | None:
-    """Return the time of the first of the sorted failures that may belong to a surge."""
-    return next((failure.at for failure in failures if failure.at + failure.delay_us >= rise.earliest_at), None)
+    """Return the time of a surge's first failure. It may have begun late in the minute before its share rose."""
+    earliest_at = rise.recent.start_at - MINUTE
+    return next((failure.at for failure in failures if failure.at + failure.delay_us >= earliest_at), None)
 
 
 def _during(rise: Rise, failures: Sequence[CountedFailure]) -> list[CountedFailure]:

@@ -46,13 +46,11 @@ class Rise(NamedTuple):
 
     recent: Period
     usual: Period
-    earliest_at: int = 0
-    """The start of the period before ``recent``, during which the surge may have begun."""
 
 
 def find_rise(periods: Sequence[Period]) -> Rise | None:
     """Return the clearest surge that lasts until the last of the sorted ``periods``."""
-    starts, periods = [period.start_at for period in periods], _join_outages(periods)
+    periods = _join_outages(periods)
     usual, surges = _combine(periods), set()
     for period in sorted(periods, key=lambda period: -period.share):
         if period.surges_above(usual.without(period)):  # an earlier surge must not become usual
@@ -67,10 +65,7 @@ def find_rise(periods: Sequence[Period]) -> Rise | None:
         if recent.failed >= MIN_FAILURES:
             rises.append(Rise(recent, usual))
     clearest = max((rise for rise in rises if rise.recent.surges_above(rise.usual)), key=_clarity, default=None)
-    if not (clearest and rises[0].recent.exceeds(clearest.usual)):
-        return None
-    start_at = clearest.recent.start_at
-    return clearest._replace(earliest_at=max((at for at in starts if at < start_at), default=start_at))
+    return clearest if clearest and rises[0].recent.exceeds(clearest.usual) else None
 
 
 def has_doubled(periods: Sequence[Period], since_at: int) -> bool:
@@ -81,7 +76,7 @@ def has_doubled(periods: Sequence[Period], since_at: int) -> bool:
 
 
 def _clarity(rise: Rise) -> tuple[bool, float]:
-    return rise.recent.is_outage and rise.recent.failed >= MIN_STREAK, _evidence(rise.recent, rise.usual)
+    return rise.recent.is_outage and rise.recent.failed >= MIN_STREAK, _evidence(*rise)
 
 
 def _join_outages(periods: Sequence[Period]) -> list[Period]:
