@@ -120,7 +120,7 @@ def test_retry_decision_invariants_hold_for_random_inputs(
         if disposition is Disposition.WAITING or cause is DeadLetterCause.AGE_EXHAUSTED:
             assert standing.attempt < standing.max_attempts or is_throttled, "never beyond the attempt budget"
             retry_after_us = outcome.retry_after_us
-            assert decision.delay_us == policy.delay(standing.attempt, u, retry_after_us)
+            assert decision.delay_us == policy.delay(standing.attempt + standing.unstarted, u, retry_after_us)
             assert decision.delay_us >= min(max(retry_after_us or 0, 0), policy.retry_after_cap)
         if cause in (DeadLetterCause.ATTEMPTS_EXHAUSTED, DeadLetterCause.WORKER_LOST):
             assert standing.attempt >= standing.max_attempts

@@ -30,6 +30,7 @@ ALLOWED_MODULES = {
     "math",
     "re",
     "shlex",
+    "unicodedata",
 }
 ALLOWED_MODULES |= {"typing"}
 ALLOWED_NAMES = {

@@ -111,8 +111,9 @@ def test_refused_sweep_opens_one_alert(swept: Swept) -> None:
         swept.do("ALTER TABLE note RENAME at TO made")
         app.enqueue("sweep", {"policy": "notes"})
         for _ in range(12):
-            app.run(burst=True)
-            survey_after(app, clock, "1m")
+            clock.advance("1m")
+            app.run(burst=True)  # before the survey, which would report a due retry as lacking a worker
+            survey_after(app, clock, 0)
         assert {blocker.code for blocker in app.insight.health().problems} > {"rows_remain"}
         assert [notice["code"] for notice in notices] == ["rows_remain"]
 
