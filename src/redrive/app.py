@@ -499,7 +499,7 @@ class Redrive(
             self._require_message_permission(actor, schedule.handler, schedule.payload)
             self._check_scheduled_job(schedule, allow_unknown)
 
-        return TenantSchedules(self.ledger, check_job, self._require_no_transaction)
+        return TenantSchedules(self.ledger, check_job, self._require_no_transaction, self._prepare_runs)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

@@ -26,18 +26,22 @@ def rig(tmp_path: Path) -> Iterator[ConsoleRig]:
 def test_operator_pauses_resumes_and_runs_schedules_with_an_audit_trail(rig: ConsoleRig) -> None:
     ops = rig.browser("ops", Role.OPERATOR)
     page = ops.get("/schedules").text
-    for button in ("Pause report", "Resume report", "Pause acme-digest", "Resume acme-digest", "Run report"):
-        page = press(ops, page, button, reason="testing")
+    for name in ("report", "acme-digest"):
+        for verb in ("Pause", "Resume", "Run"):
+            page = press(ops, page, f"{verb} {name}", reason="testing")
     entries = rig.desk.ask("SELECT action, target, reason FROM @audit WHERE actor LIKE ? ORDER BY audit", "%ops%")
     assert [entry for entry in entries if entry[0].startswith("schedule.")] == [
         ("schedule.paused", "schedule report", "testing"),
         ("schedule.resumed", "schedule report", "testing"),
+        ("schedule.triggered", "schedule report", "testing"),
         ("schedule.paused", "schedule acme/acme-digest", "testing"),
         ("schedule.resumed", "schedule acme/acme-digest", "testing"),
-        ("schedule.triggered", "schedule report", "testing"),
+        ("schedule.triggered", "schedule acme/acme-digest", "testing"),
     ]
     rig.app.run(burst=True)
-    assert f"/deliveries/{rig.app.schedules.list()[0].last.delivery}" in ops.get("/schedules").text
+    for view in (rig.app.schedules.list()[0], rig.app.tenant_schedules.get("acme-digest", tenant="acme")):
+        assert view.last.disposition == "delivered"
+        assert f"/deliveries/{view.last.delivery}" in ops.get("/schedules").text
 
 
 @pytest.mark.parametrize(
@@ -52,9 +56,10 @@ def test_invalid_form_changes_nothing(rig: ConsoleRig, fields: dict[str, str]) -
 def test_restricted_user_sees_and_changes_only_the_tenants_own_schedules(rig: ConsoleRig) -> None:
     ada = rig.browser("ada", Role.ADMIN, ["acme"])
     text = page_text(ada, "/schedules?tenant=zenith")
-    assert ("acme-digest" in text, "zenith-digest" in text, "Run now" in text) == (True, False, False)
+    assert ("acme-digest" in text, "zenith-digest" in text, "Run report" in text) == (True, False, False)
     for fields in ({"name": "zenith-digest", "owner": "zenith"}, {"name": "report"}):
-        assert ada.post("/schedules/pause", data={**fields, "reason": "testing"}).status_code in (403, 404)
+        for path in ("/schedules/pause", "/schedules/run"):
+            assert ada.post(path, data={**fields, "reason": "testing"}).status_code in (403, 404)
     press(ada, ada.get("/schedules").text, "Pause acme-digest", reason="testing")
     views = [*rig.app.schedules.list(), *rig.app.tenant_schedules.list().items]
     assert [view.name for view in views if view.paused_at] == ["acme-digest"]

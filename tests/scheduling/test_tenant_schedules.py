@@ -21,7 +21,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.errors import Forbidden, InvalidInput, NotFound
+from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, UnknownHandler
 from redrive.insight.missing_handlers import check_handlers
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
@@ -359,3 +359,26 @@ def test_check_does_not_advise_cancelling_the_jobs_of_an_application_that_shares
         app.run(burst=True)
         check_other_application(None, None)
     assert ["redrive cancel" in text for text in advice] == [False, True]
+
+
+def test_manual_run_happens_once_and_leaves_the_timing_and_the_pause(shop: Shop) -> None:
+    schedules, start = shop.app.tenant_schedules, datetime.fromtimestamp(START // SECOND, UTC)
+    next_at = schedules.set("digest", "report", tenant="acme", every="1h", payload={"days": 7}).next_at
+    schedules.pause("digest", tenant="acme", reason="unpaid")
+    first = schedules.run("digest", tenant="acme")
+    assert schedules.run("digest", start, tenant="acme") == first
+    shop.now += MINUTE
+    with pytest.raises(Conflict):  # the first run is unfinished
+        schedules.run("digest", tenant="acme")
+    with pytest.raises(InvalidInput):
+        schedules.run("digest", start + timedelta(hours=1), tenant="acme")
+    assert [(job.id, job.tenant) for job in shop.jobs()] == [(first.delivery, "acme")]
+    view = schedules.get("digest", tenant="acme")
+    assert (view.next_at, view.running, view.paused_why) == (next_at, True, "unpaid")
+
+
+def test_manual_run_needs_the_handler(shop: Shop) -> None:
+    shop.app.tenant_schedules.set("digest", "elsewhere", every="1h", allow_unknown=True)
+    with pytest.raises(UnknownHandler):
+        shop.app.tenant_schedules.run("digest")
+    assert not shop.jobs()

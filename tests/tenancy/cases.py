@@ -246,6 +246,7 @@ def cases(world, tenant):
         "tenant_schedules.payload": tenant_schedule(),
         "tenant_schedules.list": [{}, {"tenant": tenant.name}, {"after": f"{tenant.name}/a"}],
         "tenant_schedules.history": tenant_schedule(),
+        "tenant_schedules.run": tenant_schedule(at=PAST),
         "tenant_schedules.pause": tenant_schedule(**REASON),
         "tenant_schedules.resume": tenant_schedule(),
         "tenant_schedules.delete": tenant_schedule(),

@@ -21,6 +21,7 @@ class RemoteTenantSchedules(RemoteService):
 
     set = remote(TenantSchedules.set, checks_tenant=True)
     get = remote(TenantSchedules.get, checks_tenant=True)
+    run = remote(TenantSchedules.run, checks_tenant=True)
     pause = remote(TenantSchedules.pause, checks_tenant=True)
     resume = remote(TenantSchedules.resume, checks_tenant=True)
     delete = remote(TenantSchedules.delete, checks_tenant=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from typing import NamedTuple
 
 from redrive.domain.schedule import Schedule
@@ -26,3 +27,8 @@ PrepareRuns = Callable[[Sequence[ScheduledRun]], AbstractContextManager[InsertRu
 
 Middleware is application code, which may be slow or use the ledger, so it must run outside the transaction.
 """
+
+
+def with_tenant_keys(schedule: Schedule) -> Schedule:
+    """Rename a tenant's schedule, so that its runs' keys differ from those of a declared schedule with its name."""
+    return replace(schedule, name=f"schedule/{schedule.name}")

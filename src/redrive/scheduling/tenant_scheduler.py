@@ -21,7 +21,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.tenant_schedules import TenantScheduleRow
 from redrive.ledger.tx import Tx
-from redrive.scheduling.runs import InsertRuns, PrepareRuns, ScheduledRun
+from redrive.scheduling.runs import InsertRuns, PrepareRuns, ScheduledRun, with_tenant_keys
 
 BATCH_SIZE: Final = 200
 """Maximum number of schedules in one transaction."""
@@ -111,8 +111,8 @@ def _plan(row: TenantScheduleRow, now: int) -> _Plan:
     if len(decisions) < len(due_times):  # waiting for the previous run, which may have started just now
         has_started = any(decision is DueDecision.RUN for _, decision in decisions)
         check_at = _retry_at(now if has_started else due_times[-1], now)
-    # The prefix keeps the keys apart from a declared schedule's. Jitter must also differ between tenants.
-    keyed, seeded = (replace(schedule, name=f"{prefix}/{row.name}") for prefix in ("schedule", row.tenant))
+    keyed = with_tenant_keys(schedule)
+    seeded = replace(schedule, name=f"{row.tenant}/{row.name}")  # jitter must differ between tenants
     return _Plan(
         row._replace(decided_at=decided_at, next_at=next_at, check_at=check_at),
         [(at, decision) for at, decision in decisions if decision is not DueDecision.RUN],

@@ -6,19 +6,29 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.domain.handlers import SWEEPS, WEBHOOK
 from redrive.domain.payload import canonical_json
-from redrive.domain.schedule import MAX_START_DELAY, MAX_WAIT, DueDecision, Schedule, elapsed_due_times
+from redrive.domain.schedule import (
+    MAX_START_DELAY,
+    MAX_WAIT,
+    DueDecision,
+    Overlap,
+    Schedule,
+    elapsed_due_times,
+    format_due_time,
+)
+from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
-from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge
+from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge, UnknownHandler
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Record
+from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.schedule_timing import read_timing
@@ -26,6 +36,7 @@ from redrive.ledger.tables.schedules import Occurrence
 from redrive.ledger.tables.tenant_schedules import TenantScheduleRow
 from redrive.ledger.tx import Operation, Tx
 from redrive.scheduling.definition import build
+from redrive.scheduling.runs import PrepareRuns, ScheduledRun, with_tenant_keys
 from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, _occurrence_view
 
 MAX_PAYLOAD_BYTES: Final = 64 * 1024
@@ -81,17 +92,23 @@ class TenantSchedules:
 
     ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
     ``check_change(action)`` raises if the caller is in a transaction that the change could not join.
+    ``prepare`` enqueues a manual run.
 
     All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
     :class:`~redrive.errors.Forbidden` if the actor lacks permission or access to the tenant.
     """
 
     def __init__(
-        self, ledger: Ledger, check_job: Callable[[Schedule, bool, str], None], check_change: Callable[[str], None]
+        self,
+        ledger: Ledger,
+        check_job: Callable[[Schedule, bool, str], None],
+        check_change: Callable[[str], None],
+        prepare: PrepareRuns | None = None,
     ) -> None:
         self._ledger = ledger
         self._check_job = check_job
         self._check_change = check_change
+        self._prepare = prepare
 
     def _commit(self, write: Operation[TenantScheduleView]) -> TenantScheduleView:
         self._check_change("change a schedule")
@@ -307,6 +324,67 @@ class TenantSchedules:
 
         return self._ledger.read_sync(query)
 
+    @operation(
+        Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/run", "run_tenant_schedule", idempotent_with="at")
+    )
+    def run(
+        self,
+        name: str,
+        at: datetime | None = None,
+        *,
+        tenant: str = DEFAULT_TENANT,
+        reason: str | None = None,
+        actor: str = "library",
+    ) -> OccurrenceView:
+        """Enqueue one run of a tenant's schedule, even if it is paused, and return it.
+
+        Args:
+            name: The schedule's name.
+            at: The run's due time, timezone-aware and truncated to the second. Defaults to now. Each due time is
+                processed once, so a call with ``at`` is idempotent.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            Conflict: The previous run is unfinished, and runs may not overlap.
+            InvalidInput: ``at`` is in the future, or this application does not have the schedule's handler.
+        """
+        if self._prepare is None:
+            raise InvalidInput("this object cannot enqueue runs", hint="use app.tenant_schedules")
+        self._check_change("run a schedule")
+        row, now = self._ledger.read_sync(
+            lambda tx: (_resolve(tx, actor, tenant, name), ledger_now(tx, self._ledger.estimate()))
+        )
+        due_at = (now if at is None else utc_us(at, "at")) // SECOND * SECOND
+        if due_at > now:
+            hint = "use a past time, or omit it to run now"
+            raise InvalidInput(f"{format_due_time(due_at)} is in the future", param="at", hint=hint)
+        schedule = row.definition()
+        try:
+            self._check_job(schedule, False, actor)
+        except UnknownHandler as exc:  # the job would lack its task's options
+            hint = "start this process with the application that has it, as in: redrive up --app MODULE:ATTR"
+            raise UnknownHandler(exc.message, param="name", hint=hint) from None
+
+        def write(tx: Tx, now: int) -> OccurrenceView:
+            locked = _resolve(tx, actor, tenant, name, lock=True)
+            if earlier := _find_occurrence(tx, locked, due_at):
+                return earlier
+            if (_audited(locked), locked.payload) != (_audited(row), row.payload):
+                raise Conflict(f"{name} has just been changed", param="name", hint="review it, and try again")
+            if locked.busy and locked.overlap != Overlap.ALLOW:
+                hint = "wait for it to finish, or cancel it"
+                raise Conflict(f"the previous run of {name} is unfinished", param="name", hint=hint)
+            (seq,) = insert(tx, now)
+            tenant_schedules.update(tx, locked._replace(run_seq=seq))
+            tenant_schedules.record(tx, now, [(locked, due_at, DueDecision.RUN, seq)])
+            append_audit(tx, now, actor, "schedule.triggered", _target(locked), reason, tenant=locked.tenant)
+            return cast("OccurrenceView", _find_occurrence(tx, locked, due_at))
+
+        with self._prepare([ScheduledRun(with_tenant_keys(schedule), due_at, due_at)]) as insert:
+            return self._ledger.transact_sync(write, "enqueue")
+
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/pause", "pause_tenant_schedule"))
     def pause(
         self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str, actor: str = "library"
@@ -405,6 +483,13 @@ def _resolve(tx: Tx, actor: str, tenant: str, name: str, *, lock: bool = False) 
         hint = "check the tenant and the name with: redrive schedule list"
         raise NotFound(f"tenant {owner!r} has no schedule {name!r}", param="name", hint=hint)
     return row
+
+
+def _find_occurrence(tx: Tx, row: TenantScheduleRow, due_at: int) -> OccurrenceView | None:
+    latest = (
+        Occurrence(*columns) for columns in tenant_schedules.history(tx, row.tenant, row.name, due_at + 1, None, 1)
+    )
+    return next((_occurrence_view(row.name, occurrence) for occurrence in latest if occurrence.due_at == due_at), None)
 
 
 def _skip_elapsed(

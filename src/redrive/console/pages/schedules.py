@@ -84,9 +84,12 @@ def resume(visit: UserContext) -> Response:
 
 
 def run(visit: UserContext) -> Response:
-    """Request a run of a declared schedule."""
-    name = visit.form.get("name", "")
-    visit.app.schedules.run(name, reason=visit.param("reason"), actor=visit.actor)
+    """Run a declared schedule, or the schedule of the tenant ``owner``."""
+    name, reason = visit.form.get("name", ""), visit.param("reason")
+    if owner := visit.form.get("owner"):
+        visit.app.tenant_schedules.run(name, tenant=owner, reason=reason, actor=visit.actor)
+        return visit.redirect(_PATH, **_position(visit))
+    visit.app.schedules.run(name, reason=reason, actor=visit.actor)
     return visit.redirect(_PATH, **_position(visit), requested=name)
 
 
