@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.alerts.harm import Example, FailedWork, scope_id
+from redrive.alerts.notices import SURGE
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.units import MINUTE
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
@@ -23,7 +24,6 @@ SAME_START_US: Final = 5 * MINUTE
 _MAX_TRACKED: Final = 100
 """A group with more incidents than this is one condition."""
 _MIN_STILL_MANY: Final = 10
-_SURGE: Final = "surge"
 _ALL_WORK: Final = scope_id("all", "", None)
 _DESTINATIONS: Final = "destinations"
 _TENANT_DESTINATIONS: Final = "tenant destinations"
@@ -46,7 +46,7 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.SCHEDULE_STUCK,
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
-    _SURGE,
+    SURGE,
 )
 
 
@@ -56,7 +56,7 @@ class Surge(WorkBlocker):
     __slots__ = ()
 
     def as_dict(self) -> dict[str, Any]:
-        return {**super().as_dict(), "code": _SURGE}
+        return {**super().as_dict(), "code": SURGE}
 
 
 class PartialSurge(Surge):
@@ -98,7 +98,7 @@ class Condition:
 
     @property
     def is_surge(self) -> bool:
-        return self.key.startswith(_SURGE)
+        return self.key.startswith(SURGE)
 
     @property
     def rank(self) -> int:
@@ -193,10 +193,10 @@ def find_conditions(
 
 def surge_conditions(in_own_work: Sequence[Surge], at_endpoints: Sequence[Surge]) -> Incidents:
     """Return a condition for each surge of the team's own work, and one for all customers' endpoints."""
-    incidents: dict[str, Sequence[WorkBlocker]] = {f"{_SURGE} endpoints/most": at_endpoints} if at_endpoints else {}
+    incidents: dict[str, Sequence[WorkBlocker]] = {f"{SURGE} endpoints/most": at_endpoints} if at_endpoints else {}
     for surge in in_own_work:
         subject = "tenant" if surge.scope == "handler" and surge.tenant else surge.scope
-        incidents[f"{_SURGE} {subject}/{surge.id}"] = [surge]
+        incidents[f"{SURGE} {subject}/{surge.id}"] = [surge]
     return incidents
 
 

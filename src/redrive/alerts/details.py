@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
-from redrive.alerts.notices import DIGEST, AlertNotice, shorten
+from redrive.alerts.notices import DIGEST, SURGE, AlertNotice, shorten
 from redrive.domain.identity import from_text
 from redrive.insight.health.records import BlockerCode
 from redrive.ledger.queries.criteria import PARAMETERS
@@ -19,7 +19,7 @@ from redrive.ledger.stats.failures import load_examples
 from redrive.ledger.tx import Tx
 
 _MAX_MESSAGE: Final = 200
-_FAILURES: Final = (BlockerCode.FAILING, BlockerCode.DEAD_LETTERS, BlockerCode.SEQUENCE_STOPPED, "surge")
+_FAILURES: Final = (BlockerCode.FAILING, BlockerCode.DEAD_LETTERS, BlockerCode.SEQUENCE_STOPPED, SURGE)
 _WORKER_FAULTS: Final = (BlockerCode.NO_WORKER, BlockerCode.UNSERVED)
 _FILTER_OPTIONS: Final = {f"--{parameter.name}": parameter.name for parameter in PARAMETERS}
 

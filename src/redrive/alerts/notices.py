@@ -13,6 +13,7 @@ from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
 
 DIGEST: Final = "digest"
+SURGE: Final = "surge"
 _AFTER_HANG: Final = "if ending the hang paused the work, it stays paused until you resume it; list the pauses"
 _NO_REMEDY: Final = "none is needed"
 _MUTED: Final = " [too many notices: until {}, only status and the console show new incidents]"
@@ -95,6 +96,8 @@ def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, i
     if outcomes:
         partly = "partly " if len(outcomes) > 1 else ""
         summary = f"dead letters were {', '.join(partly + _OUTCOMES[name] for name in outcomes)}; earlier: {summary}"
+    elif opened["code"] == SURGE:
+        summary = f"the surge has ended; earlier: {summary}"
     return {
         **opened,
         "status": "resolved",

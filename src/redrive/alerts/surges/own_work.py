@@ -7,13 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from redrive.alerts.conditions import Surge
-from redrive.alerts.surges.history import (
-    MAX_SAMPLE,
-    CountedFailure,
-    FailureHistory,
-    group,
-    sample_size,
-)
+from redrive.alerts.surges.history import MAX_SAMPLE, CountedFailure, FailureHistory, group, sample_size
 from redrive.alerts.surges.shares import MIN_FAILURES, MIN_STREAK, Period, Rise, find_rise, has_doubled
 from redrive.alerts.surges.tenants import find_streaks, largest_cluster
 from redrive.alerts.surges.wording import describe_surge

@@ -7,13 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.alerts.surges.history import (
-    MAX_SAMPLE,
-    CountedFailure,
-    FailureHistory,
-    group,
-    sample_size,
-)
+from redrive.alerts.surges.history import MAX_SAMPLE, CountedFailure, FailureHistory, group, sample_size
 from redrive.alerts.surges.shares import MIN_STREAK
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.units import MINUTE

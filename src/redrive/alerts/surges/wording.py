@@ -9,9 +9,7 @@ from typing import Final
 
 from redrive.alerts.conditions import PartialSurge, Surge
 from redrive.alerts.notices import shorten
-from redrive.alerts.surges.history import (
-    CountedFailure,
-)
+from redrive.alerts.surges.history import CountedFailure
 from redrive.alerts.surges.shares import Rise
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
