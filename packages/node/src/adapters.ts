@@ -8,6 +8,8 @@ type Run<Tx> = (tx: Tx) => Promise<void>
 export interface AdapterOptions {
   /** The maximum number of connections in the client's pool. `once` holds at most half of them. */
   poolSize?: number | undefined
+  /** The client's pool. If it is a `pg` pool, `once` reads its size, and survives the loss of its connections. */
+  pool?: object | undefined
 }
 
 /** How to use a database library, whose client is a `Db` and whose transactions are a `Tx`. */
@@ -16,8 +18,6 @@ export interface Library<Db, Tx = Db> extends AdapterOptions {
   query: (db: Db | Tx, text: string, values: string[]) => PromiseLike<Rows>
   /** For `once`: commit if `run` succeeds, and otherwise roll back and reject. */
   transaction?: ((run: Run<Tx>) => PromiseLike<unknown>) | undefined
-  /** For `once`: the pool, if several clients share it. */
-  pool?: object | undefined
 }
 
 /** A library's client or transaction, for `publish`, `publishMany`, `cancel` and `once`. */
@@ -33,7 +33,7 @@ export interface Adapter<Tx> {
 
 /** Adapt the client or transaction of any library. */
 export function adapt<Db extends object, Tx extends object = Db>(db: Db, library: Library<Db, Tx>): Adapter<Tx> {
-  const { query, transaction, pool = db, poolSize } = library
+  const { query, transaction, pool = db, poolSize = (library.pool as { options?: { max?: number } } | undefined)?.options?.max } = library
   const wrap = (target: Db | Tx): Adapter<Tx> => ({
     async query(text, values) {
       const result = await query(target, text, values)
@@ -66,7 +66,7 @@ export function fromPrisma<Tx extends Pick<Prisma, '$queryRawUnsafe'>>(prisma: P
   return adapt<Prisma<Tx>, Tx>(prisma, {
     query: (db, text, values) => db.$queryRawUnsafe(text, ...values) as PromiseLike<Rows>,
     transaction: transaction && ((run) => transaction(run, PRISMA_LIMITS)),
-    poolSize: options.poolSize,
+    ...options,
   })
 }
 
@@ -85,12 +85,11 @@ export function fromDrizzle<Query, Tx extends DrizzleQueries<Query>>(
   sql: Tag<Query>,
   options: AdapterOptions = {},
 ): Adapter<Tx> {
-  const pool: { options?: { max?: number } } | undefined = drizzle.$client
   return adapt<Drizzle<Query, Tx>, Tx>(drizzle, {
     query: (db, text, values) => db.execute(callTag(sql, text, values)) as PromiseLike<Rows>,
     transaction: (run) => drizzle.transaction(run),
-    pool,
-    poolSize: options.poolSize ?? pool?.options?.max,
+    pool: options.pool ?? drizzle.$client,
+    poolSize: options.poolSize,
   })
 }
 
@@ -102,7 +101,7 @@ interface Kysely<Tx> extends KyselyQueries {
   transaction(): { execute(run: Run<Tx>): PromiseLike<unknown> }
 }
 
-/** Adapt a Kysely instance or transaction. `sql` is the export of `kysely`. `once` needs `poolSize`. */
+/** Adapt a Kysely instance or transaction. `sql` is the export of `kysely`. `once` needs `pool`. */
 export function fromKysely<Tx extends KyselyQueries>(
   kysely: Kysely<Tx>,
   sql: Tag<{ execute(db: object): PromiseLike<unknown> }>,
@@ -112,7 +111,7 @@ export function fromKysely<Tx extends KyselyQueries>(
     // A plugin could parse or rename the result.
     query: (db, text, values) => callTag(sql, text, values).execute(db.withoutPlugins()) as PromiseLike<Rows>,
     transaction: (run) => kysely.transaction().execute(run),
-    poolSize: options.poolSize,
+    ...options,
   })
 }
 
@@ -135,6 +134,7 @@ export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, opti
   return adapt<TypeOrm<Tx>, Tx>(source, {
     query: (db, text, values) => db.query(text, values) as PromiseLike<Rows>,
     transaction: source.transaction?.bind(source),
+    pool: options.pool,
     poolSize: options.poolSize ?? (settings && (settings.extra?.max ?? settings.poolSize ?? DEFAULT_POOL_SIZE)),
   })
 }

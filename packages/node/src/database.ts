@@ -1,5 +1,6 @@
 // The differences between pg and postgres.js. The types are structural, so neither driver is a dependency.
 
+import type { EventEmitter } from 'node:events'
 import { type Adapter, neededAdapter } from './adapters.js'
 import { DEFAULT_POOL_SIZE, type SizedPool } from './pool-share.js'
 
@@ -73,7 +74,8 @@ export function transactionsOf<Db extends object>(pool: Pool<Db>): Transactions<
   if ('adapted' in pool) {
     const { transaction, poolSize } = pool.adapted
     if (!transaction) throw new TypeError("once() cannot begin a transaction. Adapt the ORM's client, or give adapt() a transaction function")
-    if (!poolSize) throw new TypeError("once() needs the size of the client's pool. Pass it to the adapter, as in { poolSize: 10 }")
+    if (!poolSize) throw new TypeError("once() needs the size of the client's pool. Pass { pool } or { poolSize: 10 } to the adapter")
+    listenForErrors(pool.adapted.pool)
     return { pool: pool.adapted.pool, poolSize, transaction }
   }
   const poolSize = Number((pool as { options?: { max?: unknown } }).options?.max) || DEFAULT_POOL_SIZE
@@ -86,6 +88,22 @@ export function transactionsOf<Db extends object>(pool: Pool<Db>): Transactions<
       return 'begin' in pool ? postgresTransaction(pool, runWithDriver) : pgTransaction(pool, runWithDriver)
     },
   }
+}
+
+// Drizzle and Kysely add no listener to a pg client that they use, so losing its connection would end the process.
+// The client's queries still fail, and so does the attempt.
+function listenForErrors(pool: object): void {
+  if (!('totalCount' in pool)) return
+  const pgPool = pool as unknown as EventEmitter
+  if (!pgPool.listeners('acquire').includes(addErrorListener)) pgPool.on('acquire', addErrorListener)
+}
+
+function addErrorListener(client: EventEmitter): void {
+  if (!client.listeners('error').includes(ignoreError)) client.on('error', ignoreError)
+}
+
+function ignoreError(): void {
+  // The query that was running reports the error.
 }
 
 // After losing a connection, postgres.js 3 rejects begin() but keeps sending the transaction's statements. They would

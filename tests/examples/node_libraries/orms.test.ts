@@ -15,15 +15,14 @@ import { DataSource, EntitySchema } from 'typeorm'
 import { jobs, knex, prisma, url } from './app.js'
 import { fromKnex } from './with-knex.js'
 
-const newPool = () =>
-  new pg.Pool({ connectionString: url, max: 4, allowExitOnIdle: true }).on('connect', (client) => client.on('error', () => {}))
-const admin = newPool()
+const newPool = () => new pg.Pool({ connectionString: url, max: 4, allowExitOnIdle: true }).on('error', () => {})
+const [admin, kyselyPool] = [newPool(), newPool()]
 await admin.query('CREATE TABLE redrive_handled (id text PRIMARY KEY); CREATE TABLE orders (id int, receipt text)')
 
 const orders = pgTable('orders', { id: integer() })
 const [drizzle, drizzleJs] = [drizzlePg(newPool()), drizzlePostgres(postgres(url, { max: 4 }))]
 const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()]
-const kysely = new Kysely<{ orders: { id: number } }>({ dialect: new PostgresDialect({ pool: newPool() }), plugins })
+const kysely = new Kysely<{ orders: { id: number } }>({ dialect: new PostgresDialect({ pool: kyselyPool }), plugins })
 const Order = new EntitySchema<{ id: number }>({ name: 'orders', columns: { id: { type: 'int', primary: true } } })
 const typeOrm = await new DataSource({ type: 'postgres', url, poolSize: 4, entities: [Order] }).initialize()
 
@@ -150,7 +149,7 @@ describe('ORMs', { timeout: 300_000 }, () => {
     adapt: (tx) => fromDrizzle(tx, drizzleSql),
     insert: (tx, id) => tx.insert(orders).values({ id }),
   })
-  testLibrary('Kysely', kysely, () => fromKysely(kysely, kyselySql, { poolSize: 4 }), {
+  testLibrary('Kysely', kysely, () => fromKysely(kysely, kyselySql, { pool: kyselyPool }), {
     fix: 'fromKysely',
     begin: (run) => kysely.transaction().execute(run),
     adapt: (tx) => fromKysely(tx, kyselySql),
