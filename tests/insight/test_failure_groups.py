@@ -264,6 +264,16 @@ def test_tenant_that_fails_in_several_handlers_is_one_group(rig: ConsoleRig) -> 
     assert_filters_select_each_group(rig)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("error", ["Error", "Exception"])
+def test_plain_errors_of_one_tenant_keep_their_handlers_and_lines(rig: ConsoleRig, error: str) -> None:
+    for handler in HANDLERS:
+        work(rig, replace(BUG, error=error, location=f"{handler}.py:1 in run"), 2, handler=handler)
+    assert {(group.name, group.filters["location"]) for group in groups(rig)} == {
+        (handler, f"{handler}.py:1 in run") for handler in HANDLERS
+    }
+
+
 def test_outage_of_all_tenants_is_grouped_by_handler(rig: ConsoleRig) -> None:
     for handler in HANDLERS:
         for tenant in "abcde":

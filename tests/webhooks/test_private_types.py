@@ -66,6 +66,18 @@ def test_job_type_stays_private_and_is_reported_until_it_is_released(saas, endpo
     assert f"http/{name}" not in unsent(saas)
 
 
+def test_unsent_job_is_an_incident_until_an_hour_after_the_last_and_never_hides_another(saas, jobs):
+    saas.publish("mail.reset", destination="jobs")
+    for _ in range(2):
+        saas.publish("mail.reset")
+        saas.clock.advance("59m")
+        codes = [blocker.code for blocker in saas.app.insight.health().blockers if blocker.severity == "incident"]
+        assert codes == ["no_worker", "unsent"]
+    saas.clock.advance("1m")
+    blockers = saas.app.insight.health().blockers
+    assert [(entry.severity, entry.waiting.count) for entry in blockers if entry.code == "unsent"] == [("warning", 2)]
+
+
 def test_first_job_protects_the_events_of_the_same_call_and_of_the_next(saas, endpoint, jobs):
     events = [Event("mail.reset", {}, tenant="acme", destination=target) for target in (None, "jobs", None)]
     results = saas.app.publish_many([*events, Event("order.paid", {}, tenant="acme")])

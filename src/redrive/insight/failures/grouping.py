@@ -28,6 +28,8 @@ _MAIN_TENANTS: Final = 5
 _MIN_HANDLERS: Final = 3
 _MIN_SHARE: Final = 0.25
 """A tenant gets its own group if it has this share of one cause's deliveries in each of ``_MIN_HANDLERS`` handlers."""
+_GENERIC_ERRORS: Final = frozenset({"Error", "Exception"})
+"""The base classes of JavaScript and Python, which unrelated bugs share."""
 _REQUESTED_WAITS: Final = frozenset(
     {Category.HTTP_429, Category.RETRY_REQUESTED, Category.THROTTLED, Category.SHUTDOWN}
 )
@@ -160,7 +162,7 @@ def _tenant_causes(members: dict[GroupKey, list[FailureCount]]) -> list[tuple[st
     """Return each (tenant, category, exception class) that accounts for much of the failures of several handlers."""
     handlers: dict[tuple[str, str, str | None], set[str]] = defaultdict(set)
     for key, counts in members.items():
-        if key.kind is FailureKind.HANDLER:
+        if key.kind is FailureKind.HANDLER and key.error not in _GENERIC_ERRORS:
             sizes = count_by_tenant(counts)
             threshold = _MIN_SHARE * sizes.total()
             for tenant, size in sizes.items():

@@ -27,8 +27,6 @@ class BlockerCode(enum.StrEnum):
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
     """An unpaused schedule is overdue, or cannot enqueue its run."""
-    UNSENT = "unsent"
-    """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
     SERVICES_DIFFER = "services_differ"
     """Reported only by releases before 0.10.0, after a rollback of the declared services."""
     ROWS_REMAIN = "rows_remain"
@@ -59,6 +57,8 @@ class BlockerCode(enum.StrEnum):
     """Deliveries keep failing with the same cause."""
     SLOWED = "slowed"
     """A tenant's jobs of one handler keep failing, and are spaced out until one succeeds."""
+    UNSENT = "unsent"
+    """Nobody receives events whose destination does not subscribe to them, or jobs that have no destination."""
     DEAD_LETTERS = "dead_letters"
     """Dead letters are open. They are incidents until they are acknowledged, unless their cause is expected."""
 

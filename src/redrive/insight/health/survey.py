@@ -12,6 +12,7 @@ from redrive.domain.failure_cause import FailureCause
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.units import HOUR
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import (
@@ -351,10 +352,14 @@ class _Survey:
             self.blockers.add(cause, Count(events.size, is_truncated))
 
     def add_unsent_jobs(self) -> None:
-        """Add the private event types whose events had no internal destination to go to."""
+        """Add the private event types whose events had no internal destination to go to.
+
+        The ledger cannot tell that such a job has been published again, so the incident ends when they stop coming.
+        """
         for jobs in unsent.list_unsent_jobs(self._tx, self._now, self._tenant):
             scope = CauseScope("handler", HTTP_JOB_PREFIX + jobs.event_type)
-            cause = Cause(BlockerCode.UNSENT, INCIDENT, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
+            severity = INCIDENT if self._now - jobs.last_at < HOUR else WARNING
+            cause = Cause(BlockerCode.UNSENT, severity, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
     def add_remaining_rows(self) -> None:

@@ -309,8 +309,8 @@ def unsent(events: UnsentEvents) -> Wording:
 def unsent_jobs(jobs: UnsentJobs) -> Wording:
     return Wording(
         f"{jobs.event_type} events without a destination were not sent, because the type has been used only for jobs",
-        "publish them to an internal destination with new event IDs; only if they are for customers, "
-        f"run {release_command(jobs.event_type)}",
+        "publish them to an internal destination with new event IDs (this is an incident until an hour after the last "
+        f"one, and then a warning); only if they are for customers, run {release_command(jobs.event_type)}",
     )
 
 

@@ -33,9 +33,9 @@ WHERE u.is_job = 1 AND (SELECT max(e.accepted_at) FROM {schema}.event e
                         WHERE e.event_type = u.event_type AND e.fan_out = 0 AND e.destination IS NULL) >= $1::bigint
 
 -- name: unsent_jobs
--- The number of the newest such events of one type, and the time of the first.
+-- The number of the newest such events of one type, and the times of the first and the last.
 -- $1 event type $2 accepted since $3 tenant, or null for all $4 events to read
-SELECT count(*), min(accepted_at)
+SELECT count(*), min(accepted_at), max(accepted_at)
 FROM (SELECT e.accepted_at FROM {schema}.event e
       WHERE e.event_type = $1::text AND e.fan_out = 0 AND e.destination IS NULL AND e.accepted_at >= $2::bigint
         AND e.purged_at + 0 IS NULL AND e.tenant || '' = coalesce($3::text, e.tenant)

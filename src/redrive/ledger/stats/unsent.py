@@ -39,6 +39,7 @@ class UnsentJobs(NamedTuple):
     event_type: str
     size: int
     since_at: int
+    last_at: int
 
 
 class UnsentSources(NamedTuple):
