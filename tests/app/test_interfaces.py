@@ -78,7 +78,7 @@ def test_every_interface_selects_the_same_deliveries(testbed: ConsoleRig, client
 
 @pytest.mark.parametrize(("group", "time"), [("delivery", "accepted"), ("dead", "dead-lettered")])
 def test_help_says_which_timestamp_the_since_option_filters_on(group: str, time: str) -> None:
-    assert time in ok(group, "list", "--help").out.rpartition("--since")[2].partition("--until")[0]
+    assert time in ok(group, "list", "--help-all").out.rpartition("--since")[2].partition("--until")[0]
 
 
 def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client: Client) -> None:

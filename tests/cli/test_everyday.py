@@ -295,7 +295,7 @@ def test_worker_starts_while_the_application_creates_loggers(monkeypatch: pytest
 def test_help_shows_no_type_for_boolean_flags() -> None:
     for arguments in (["pause", "--help"], ["limit", "--help"], ["--help"]):
         help_text = ok(*arguments).out
-        assert "--help" in help_text
+        assert "Usage:" in help_text
         assert "<bool>" not in help_text
 
 

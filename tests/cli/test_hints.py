@@ -274,4 +274,4 @@ def test_token_in_a_url_triggers_a_warning_and_is_never_echoed(folder: Path, loc
     assert "warning" not in ok("destination", "change", "orders", "--max-attempts", "3").err
     assert "parameter sig looks" in ok("destination", "change", "orders", "--url", local_receiver.url("/ok?sig=1")).err
     assert "warning" not in ok("destination", "add", "plain", local_receiver.url("/ok?region=eu"), "--allow-http").err
-    assert "webhook-duplicate" in run("destination", "add", "--help", env={"COLUMNS": "200"}).out
+    assert "webhook-duplicate" in run("destination", "add", "--help-all", env={"COLUMNS": "200"}).out

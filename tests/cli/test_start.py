@@ -138,7 +138,7 @@ TABLES = (
 @pytest.mark.slow
 @pytest.mark.promise("cli-precedence")
 def test_every_setting_has_a_cli_flag_and_an_environment_variable() -> None:
-    text = ok("config", "--help", env={"COLUMNS": "200", "TERM": "dumb"}).out
+    text = ok("config", "--help-all", env={"COLUMNS": "200", "TERM": "dumb"}).out
     for name in (name for name in NAMES if name not in TABLES):
         assert f"--{name.replace('_', '-')}" in text.replace("--no-", "")
         assert env_var_name(name).startswith("REDRIVE_")

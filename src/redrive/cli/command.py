@@ -21,7 +21,8 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.dry_run import DryRun, run_dry
-from redrive.cli.filter_help import COMMON_FILTER_NAMES, HelpAll, only_common_filters
+from redrive.cli.filter_help import HelpAll
+from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, format_help
 from redrive.cli.output import Output, OutputMode
 from redrive.errors import CREATE_LEDGER_HINT, RUN_INIT_HINT, InvalidInput, NotFound, RedriveError
 from redrive.hints import use_hints
@@ -30,8 +31,6 @@ if TYPE_CHECKING:
     from redrive.cli.session import CliSession
 
 EXIT_INTERRUPTED: Final = 130
-_GLOBAL_PANEL: Final = "Global options"
-_SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 _FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
 
 
@@ -42,7 +41,7 @@ def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> 
         *_FLAG_ALIASES.get(flag, ()),
         help=text,
         metavar=metavar or None,
-        rich_help_panel=_SETTINGS_PANEL,
+        rich_help_panel=SETTINGS_PANEL,
     )
     return Annotated[cli_type | None, option]
 
@@ -71,7 +70,7 @@ def __getattr__(name: str) -> Any:
 
 
 def _global_option(annotation: Any, *flags: str, text: str, **option_kwargs: Any) -> Any:
-    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL_PANEL, **option_kwargs)]
+    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=GLOBAL_PANEL, **option_kwargs)]
 
 
 _ROOT_SETTINGS: Final[Mapping[str, Any]] = {
@@ -139,30 +138,27 @@ def _process_value(param: Any, ctx: Any, value: Any) -> Any:
     return value if param.callback is None else param.callback(ctx, param, value)
 
 
-class _Parameters:
-    """Mixin that shows a flag in help as ``--yes`` instead of ``--yes <bool>``, and applies :func:`_process_value`."""
+class _Presentation:
+    """Mixin that formats the help, and applies :func:`_process_value`."""
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Return the adjusted parameters. Typer has no setting for the class of a parameter."""
         params: list[Any] = super().get_params(ctx)  # type: ignore[misc]
         for param in params:
             param.process_value = functools.partial(_process_value, param)
-            if getattr(param, "is_flag", False) or getattr(param, "count", False):
-                param.metavar = ""
         return params
 
-
-class CliCommand(_Parameters, TyperCommand):
-    """A command whose help shows flags without a type, and only the common filters."""
-
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Print the help."""
-        with only_common_filters(ctx):
-            super().format_help(ctx, formatter)
+        """Write the help."""
+        formatter.write(format_help(self, ctx))
 
 
-class CliGroup(_Parameters, TyperGroup):
-    """A command group whose help shows flags without a type, and which suggests only current names for a typo."""
+class CliCommand(_Presentation, TyperCommand):
+    """A command with redrive's help."""
+
+
+class CliGroup(_Presentation, TyperGroup):
+    """A command group with redrive's help, which suggests only current names for a typo."""
 
     def spellings(self) -> Mapping[str, str]:
         """Map each name that a user may have meant to the command to suggest for it."""
@@ -206,15 +202,10 @@ def command(
         function_params.pop("options", None)
         flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
 
-        extra_options: dict[str, Any] = {}
-        if changes:
-            extra_options["dry_run"] = DryRun
-        if sum(parameter.field in (options or ()) for parameter in PARAMETERS) > len(COMMON_FILTER_NAMES):
-            extra_options["help_all"] = HelpAll
+        extra_options = {"dry_run": DryRun} if changes else {}
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
-            arguments.pop("help_all", None)
             is_dry_run = changes and arguments.pop("dry_run")
             filters = {parameter.name: arguments.get(parameter.field) for parameter in PARAMETERS}
             session = _build_session(ctx, arguments, flags)
@@ -302,13 +293,13 @@ def root(group: typer.Typer, version: Any, text: str) -> None:
 def _set_signature(
     function: Callable[..., Any], function_params: list[inspect.Parameter], options: Mapping[str, Any]
 ) -> None:
-    """Give ``function`` the signature that Typer reads."""
+    """Give ``function`` the signature that Typer reads, with ``--help-all``."""
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=typer.Context)]
     parameters += [parameter.replace(kind=keyword) for parameter in function_params]
     parameters += [
         inspect.Parameter(name, keyword, default=_FLAG_DEFAULTS.get(name), annotation=annotation)
-        for name, annotation in options.items()
+        for name, annotation in {**options, "help_all": HelpAll}.items()
     ]
     if hasattr(function, "__wrapped__"):
         del function.__wrapped__
@@ -323,6 +314,7 @@ def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping
     """
     from redrive.cli.session import CliSession
 
+    del arguments["help_all"]
     root_options: dict[str, Any] = ctx.obj or {}
     option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL_OPTIONS)}
     for name, value in root_options.items():

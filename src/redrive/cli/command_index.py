@@ -21,22 +21,11 @@ class CommandEntry(NamedTuple):
 
 
 SECTIONS: Final = {
-    "Act on deliveries": {
-        "recover": CommandEntry("recover", "Send failed deliveries again after a fix."),
-        "resend": CommandEntry("resend", "Send delivered events again, or backfill a new destination."),
-        "correct": CommandEntry("dead_resolve", "Resubmit a dead letter with a corrected payload."),
-        "pause": CommandEntry("pause", "Pause a handler, destination, tenant, delivery or replay, or everything."),
-        "resume": CommandEntry("pause", "Resume paused deliveries, a disabled destination or a halted replay."),
-        "cancel": CommandEntry("cancel", "Cancel deliveries, dead letters or a replay permanently."),
-    },
     "Set up and run": {
         "init": CommandEntry("setup", "Create the ledger, the database that stores deliveries."),
         "up": CommandEntry("worker", "Run a worker and the web console in one process."),
         "worker": CommandEntry("worker", "Run workers, or list the running ones."),
-        "check": CommandEntry(
-            "setup",
-            "Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.",
-        ),
+        "check": CommandEntry("setup", "Check the installation, and its readiness for production."),
         "config": CommandEntry("setup", "Show every setting with its value and source."),
     },
     "Send webhooks and run jobs": {
@@ -55,6 +44,14 @@ SECTIONS: Final = {
         "dead": CommandEntry("dead_import", "List, import or export dead letters (failed deliveries)."),
         "doctor": CommandEntry("doctor", "Find endless retry loops and suggest fixes."),
     },
+    "Act on deliveries": {
+        "recover": CommandEntry("recover", "Send failed deliveries again after a fix."),
+        "resend": CommandEntry("resend", "Send delivered events again, or backfill a new destination."),
+        "correct": CommandEntry("dead_resolve", "Resubmit a dead letter with a corrected payload."),
+        "pause": CommandEntry("pause", "Pause a handler, destination, tenant, delivery or replay, or everything."),
+        "resume": CommandEntry("pause", "Resume paused deliveries, a disabled destination or a halted replay."),
+        "cancel": CommandEntry("cancel", "Cancel deliveries, dead letters or a replay permanently."),
+    },
     "Administer": {
         "limit": CommandEntry("limit", "Manage rate, concurrency and queue depth limits."),
         "policy": CommandEntry(None, "Tune retry policies from history, or compare them in a simulation."),
@@ -67,6 +64,29 @@ SECTIONS: Final = {
     },
 }
 """The sections of ``--help`` in order, with their commands."""
+
+_SELECTION: Final = "--handler --destination --tenant --error --status --since"
+_WORKER_OPTIONS: Final = "--app --slots --pool --handler --drain --log-format --probe --reload --until-idle"
+USUAL_OPTIONS: Final = {
+    "init": "--ledger --environment --force-services --dry-run",
+    "up": "--app --console --public-url --portal --slots --drain --log-format --reload --until-idle",
+    "worker": f"{_WORKER_OPTIONS} --processes --burst",
+    "worker relay": "--app --mechanism --slots --pool --handler --log-format --probe",
+    "publish": "--event-id --tenant --destination --delay --at --sequence --channel --unique --dry-run",
+    "enqueue": "--app --key --tenant --delay --at --priority --timeout --max-attempts --allow-unknown --dry-run",
+    "destination add": "--tenant --generate-secret --secret --event-type --header --internal --max-attempts --max-age "
+    "--total-timeout --allow-http",
+    "destination change": "--tenant --url --event-type --header --max-attempts --max-age --total-timeout --clear "
+    "--reason --dry-run",
+    "recover": f"{_SELECTION} --reason --include-retryable --doubts-settled --rate --resume --yes",
+    "resend": "--destination --tenant --event-type --event-id --since --until --backfill --reason --rate --yes",
+    "pause": "--handler --destination --tenant --all --reason --for --age --yes --dry-run",
+    "cancel": f"{_SELECTION} --dead --reason --yes --dry-run",
+    "limit set": "--tenant --handler --destination --all --rate --concurrency --max-waiting --weight --exempt --reason",
+    "replay": f"{_SELECTION} --reason --rate --canary --halt-at --include-retryable --yes",
+    "replay plan": f"{_SELECTION} --reason --rate --canary --halt-at --include-retryable",
+}
+"""The options that ``--help`` lists for the commands that have many. ``--help-all`` lists the others."""
 
 MOVED: Final = {
     "plan create": "replay plan",

@@ -9,7 +9,6 @@ from typing import Any
 
 from redrive.cli.command import OPTIONS_WITH_VALUE, CliGroup
 from redrive.cli.command_index import ALIASES, FOLDED, MOVED, SUMMARIES
-from redrive.cli.filter_help import only_common_filters
 
 
 class MovedCommand:
@@ -43,7 +42,6 @@ class DefaultCommandGroup(CliGroup):
             help=command.help,
             params=[param for param in command.params if param.param_type_name == "option"],  # for completion
             rich_markup_mode=command.rich_markup_mode,
-            subcommand_metavar="| COMMAND [ARGS]...",
         )
         self.default_command = copy.copy(command)
         self.default_command.format_help = self.format_help
@@ -84,11 +82,6 @@ class DefaultCommandGroup(CliGroup):
             params: list[Any] = self.default_command.get_params(ctx)
             return params
         return super().get_params(ctx) if ctx.resilient_parsing else []
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Print the default command's help, followed by the subcommands."""
-        with only_common_filters(ctx):
-            super().format_help(ctx, formatter)
 
 
 def arrange(name: str, command: Any, find_registered: Callable[[str], Any]) -> Any:

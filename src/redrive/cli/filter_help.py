@@ -1,4 +1,4 @@
-"""Keeps the less common filters out of ``--help``. They still work, and ``--help-all`` lists them."""
+"""The ``--help-all`` option, and the filters that only it lists."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import typer
 
 FILTER_PANEL: Final = "Filters"
 COMMON_FILTER_NAMES: Final = ("tenant", "destination", "handler", "error", "status", "since")
-_ALWAYS_SHOWN: Final = (*COMMON_FILTER_NAMES, "state", "help_all")
+_ALWAYS_SHOWN: Final = (*COMMON_FILTER_NAMES, "state")
 _SHOW_ALL: Final = "redrive.help_all"
 
 
@@ -26,19 +26,23 @@ HelpAll = Annotated[
     bool,
     typer.Option(
         "--help-all",
-        help="Show this help with all filters, such as --event-type, --category and --until",
+        help="Show the help with every option, and not only the usual ones",
         is_eager=True,
         callback=_print_full_help,
-        rich_help_panel=FILTER_PANEL,
     ),
 ]
 
 
+def wants_full_help(ctx: Any) -> bool:
+    """Return whether ``--help-all`` was passed."""
+    return bool(ctx.meta.get(_SHOW_ALL))
+
+
 @contextlib.contextmanager
 def only_common_filters(ctx: Any) -> Iterator[None]:
-    """Hide the other filters during the block, if the command has ``--help-all`` and it was not passed."""
+    """Hide the other filters during the block, if the command has all the common ones."""
     filters = [param for param in ctx.command.params if param.rich_help_panel == FILTER_PANEL and not param.hidden]
-    should_hide = any(param.name == "help_all" for param in filters) and not ctx.meta.get(_SHOW_ALL)
+    should_hide = {param.name for param in filters} >= set(COMMON_FILTER_NAMES) and not wants_full_help(ctx)
     uncommon_filters = [param for param in filters if should_hide and param.name not in _ALWAYS_SHOWN]
     for param in uncommon_filters:
         param.hidden = True

@@ -36,10 +36,10 @@ from redrive.cli.output import Output, OutputMode
 
 TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
 
-To send a first webhook, run redrive init, redrive destination add, redrive publish and redrive up.
+To start, run redrive init and redrive up.
 
-Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options, and \
---dry-run to check a change without making it."""
+Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for an example and \
+its options, and --dry-run to check a change without making it."""
 
 
 class _UnloadedCommand(CliCommand):
@@ -126,7 +126,7 @@ def _report_usage_error(output: Output, exc: Any) -> int:
     hint = f"see: {context.command_path} --help" if context is not None else None
     param = getattr(getattr(exc, "param", None), "name", None)
     if type(exc).__name__ == "NoArgsIsHelpError":
-        output.err.print(message, soft_wrap=True)
+        output.out.print(exc.format_message(), soft_wrap=True)
     else:
         output.failure({"code": "usage", "message": message.replace("\n\t", " "), "param": param, "hint": hint})
     return 2
