@@ -26,6 +26,7 @@ from manual_lists import manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
 from redrive.api.openapi import format_document
+from redrive.app import _PLUMBING
 from redrive.bridge import settings as queue_settings
 from redrive.cleanup.policies import options as cleanup_options
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
@@ -73,8 +74,7 @@ INTERNAL = {
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
     "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result naming",
-    "Redrive": "accept confirms correction hurry is_sandboxed job_handlers known_schedules place"
-    " attributed_to publish_system_event random signing",
+    "Redrive": " ".join(_PLUMBING),
     "Releases": "run step",
     "Schedules": "rules timing",
     "SignatureFormat": "key",
@@ -100,8 +100,6 @@ TOPICS = {
     "operations": "",
 }
 """The pages in docs/reference/python. An object is on the first one whose pattern matches its path in the package."""
-EXTRA_TYPES = ("redrive.domain.actor.Actor", "redrive.domain.actor.Role")
-"""Classes that the guides import, but that no signature names."""
 TABLES = {
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
@@ -326,7 +324,9 @@ def command(path: str, item: Any) -> Iterator[str]:
         example = paragraph.removeprefix("Example: ")
         yield prose(paragraph) if example == paragraph else f"```sh\n{example}\n```"
     shared = {
-        tuple(parameter.opts) for parameter in cli().params if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS)
+        tuple(parameter.opts)
+        for parameter in cli().params
+        if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS, "help_all")
     }
     own_parameters = getattr(item, "default_command", item).params
     yield parameters(parameter for parameter in own_parameters if tuple(parameter.opts) not in shared)
@@ -404,7 +404,7 @@ def value_types(listed: dict[str, Any]) -> list[Any]:
     owners = [cls for cls in listed.values() if cls.is_class]
     methods = [method for cls in owners for method in public(cls) if method.is_function]
     hints = [hint for method in methods for hint in (method.returns, *(item.annotation for item in method.parameters))]
-    pending = [*owners, *named_types(hints), *(source()[path] for path in EXTRA_TYPES)]
+    pending = [*owners, *named_types(hints)]
     types: dict[str, Any] = {}
     while pending:
         cls = pending.pop()
@@ -433,7 +433,7 @@ def python_topic(topic: str) -> Iterator[str]:
 
 
 def python_index() -> Iterator[str]:
-    """Link to every section. Each link has that section's anchor too, because earlier manuals had only this page."""
+    """Link to every section."""
     groups: dict[str, dict[str, list[str]]] = {}
     first_topics: dict[str, str] = {}
     for entry in python_entries():
@@ -447,10 +447,9 @@ def python_index() -> Iterator[str]:
             else "Argument and result types"
         )
         suffix = "-class" if first_topics.get(entry.anchor) == entry.topic else ""
-        target = "" if entry.anchor in first_topics else f'<a id="{entry.anchor}"></a>'
         first_topics.setdefault(entry.anchor, entry.topic)
         label = entry.title.rpartition(".")[2] if entry.owner else entry.title
-        link = f"{target}[`{label}`](python/{entry.topic}.md#{entry.anchor}{suffix})"
+        link = f"[`{label}`]({entry.topic}.md#{entry.anchor}{suffix})"
         groups.setdefault(group, {}).setdefault(owner, []).append(link)
     for group, owners in groups.items():
         yield f"## {group}"

@@ -13,6 +13,7 @@ from redrive import _compat as _compat
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
+    from redrive.domain.actor import Actor, Role
     from redrive.domain.breaker import BreakerRules
     from redrive.domain.identity import UNIQUE
     from redrive.domain.policy import Jitter, OnUnknown, Policy
@@ -73,6 +74,7 @@ __version__ = "0.10.0.dev1"
 
 _EXPORTS_BY_MODULE = {
     "redrive.app": "Redrive",
+    "redrive.domain.actor": "Actor Role",
     "redrive.domain.breaker": "BreakerRules",
     "redrive.domain.identity": "UNIQUE",
     "redrive.domain.policy": "Jitter OnUnknown Policy",
@@ -104,6 +106,7 @@ _MODULE_BY_EXPORT = {name: module for module, names in _EXPORTS_BY_MODULE.items(
 
 __all__ = [
     "UNIQUE",
+    "Actor",
     "AddressPolicy",
     "Batch",
     "BreakerRules",
@@ -153,6 +156,7 @@ __all__ = [
     "ResultUnavailable",
     "RetentionRules",
     "Retry",
+    "Role",
     "Signal",
     "SignatureFormat",
     "SigningSecret",

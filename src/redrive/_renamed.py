@@ -1,7 +1,7 @@
 """The alias table: released names and the names that replaced them. :mod:`redrive._compat` applies it.
 
 Each key is the module that defines the new name, or that exports it lazily. ``Class.old`` is a method, property,
-instance attribute or enum member, listed under the class's current name. Never remove a row.
+instance attribute or enum member, listed under the class's current name. The table is closed: add and remove no row.
 """
 
 from __future__ import annotations

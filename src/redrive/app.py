@@ -84,6 +84,14 @@ _RETENTION_NOTE = (
     "the new ledger keeps every delivery unless you set retention, for example to "
     '{"delivered": "30d", "no_op": "30d", "cancelled": "30d", "dead": "90d"}'
 )
+_PLUMBING = frozenset(
+    {
+        *("accept", "attributed_to", "configured_limits", "configured_schedules", "confirms", "correction"),
+        *("has_explicit_retention", "hurry", "is_sandboxed", "job_handlers", "known_schedules", "path", "place"),
+        *("producer", "publish_system_event", "random", "recovery", "rejections", "set_default_retention", "signing"),
+    }
+)
+"""Members for redrive's own packages. They keep working, but completion and the reference omit them."""
 
 
 @constructor_reports_wrong_types
@@ -97,7 +105,27 @@ class Redrive(
     VerbsMixin,
     AdoptionMixin,
 ):
-    """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
+    """An application that registers tasks, enqueues jobs, publishes webhooks and runs workers.
+
+    Create one in a module, and name it to the worker, as in ``redrive worker --app shop:app``::
+
+        app = Redrive("sqlite:///shop.db")
+
+        @app.task
+        def send_invoice(order: int) -> None:
+            app.publish("invoice.sent", {"order": order}, event_id=order, tenant="acme")
+
+        send_invoice.using(key=42, tenant="acme").enqueue(42)
+
+    Most applications need only these members:
+
+    - Declare work: :meth:`task`, :meth:`schedule` and :attr:`hooks`.
+    - Submit work: a task's ``enqueue``, :meth:`publish` and :meth:`batch`.
+    - Manage webhook receivers: :attr:`destinations`, and :meth:`endpoints` for those that customers manage.
+    - Run: :meth:`init`, :meth:`bind`, :meth:`run`, :meth:`work` and :meth:`close`.
+    - Inspect: :meth:`show`, :attr:`failures` and :attr:`operations`.
+    - Act: :meth:`recover`, :meth:`resend`, :meth:`correct`, :meth:`pause`, :meth:`resume` and :meth:`cancel`.
+    - Administer: :attr:`limits`, :attr:`sweeps`, :attr:`tokens` and :meth:`erase_tenant`.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
     ``queues``, ``signature_formats`` and ``endpoint_template`` take the same structure as their tables in
@@ -239,6 +267,9 @@ class Redrive(
             proxy=proxy,
             proxy_by_name=proxy_by_name,
         )
+
+    def __dir__(self) -> list[str]:
+        return [name for name in super().__dir__() if name not in _PLUMBING]
 
     @property
     def retention(self) -> RetentionRules | None:

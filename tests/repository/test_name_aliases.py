@@ -21,6 +21,7 @@ import pytest
 import redrive
 from redrive._compat import alias_member
 from redrive._renamed import RENAMED
+from redrive.app import _PLUMBING
 from redrive.client import Client
 
 ROOT = Path(__file__).parents[2]
@@ -119,7 +120,7 @@ def test_old_names_work_but_are_not_listed() -> None:
         (redrive, "Rest", "BurstResult"),
     ]:
         assert getattr(owner, old) == getattr(owner, new)
-        assert {old, new}.intersection(dir(owner)) == {new}
+        assert {old, new}.intersection(dir(owner)) == {new} - _PLUMBING
 
 
 def test_a_module_that_imports_a_renamed_class_has_its_old_name() -> None:
@@ -182,3 +183,12 @@ def test_old_name_of_a_renamed_enum_member_resolves_to_the_same_member() -> None
     alias_member(state, "PENDING", "WAITING")
     assert state.PENDING is state["PENDING"] is state.WAITING
     assert list(state) == [state.WAITING]
+
+
+def test_completion_shows_the_core_and_omits_plumbing_that_still_works(tmp_path: Path) -> None:
+    with redrive.Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        assert [name for name in dir(app) if name.startswith("recover")] == ["recover", "recoveries"]
+        assert {"task", "publish", "limits"} <= set(dir(app))
+        assert [name for name in _PLUMBING if name in dir(app) or not hasattr(app, name)] == []
+    assert {"Actor", "Role"} <= set(dir(redrive))
