@@ -29,7 +29,7 @@ jobs:
       # --init reaps the orphans of killed processes. The tests keep their files in shared memory if there is enough.
       options: --init --tmpfs /dev/shm:rw,exec,size=6g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases from the history
           persist-credentials: false
@@ -43,7 +43,7 @@ jobs:
           TEST_SHARD: ${{ matrix.shard }}
       - name: Upload the report
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: shard-${{ matrix.shard }}
           path: build/tests

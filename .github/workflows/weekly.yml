@@ -1,4 +1,4 @@
-# Runs the stages of `make test-full` that are too long for every commit, and measures coverage. See CONTRIBUTING.md.
+# Runs the stages of `make test-full` that are too long for every commit, and measures coverage. See docs/contributing/testing.md.
 name: Weekly
 
 on:
@@ -25,7 +25,7 @@ jobs:
       image: python:3.13-bookworm
       options: --init --tmpfs /dev/shm:rw,exec,size=6g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases from the history
           persist-credentials: false
@@ -34,13 +34,13 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -qq --yes --no-install-recommends python3-venv
-      - uses: mamba-org/setup-micromamba@v2 # for the stages that install from conda-forge
+      - uses: mamba-org/setup-micromamba@v3 # for the stages that install from conda-forge
         with:
           init-shell: none
       - run: make test-full STAGE=${{ matrix.stage }}
       - name: Upload the report
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.stage }}
           path: |
