@@ -30,7 +30,7 @@ def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.Cap
     exec(start, names)
     with names["app"] as app, closing(names["receiver"]) as receiver:
         assert capsys.readouterr().out == examples("webhooks/customers", "text")[0]
-        for step in steps:
+        for step in (*steps, *examples("reference/webhooks")):
             exec(step, names)
         app.run(burst=True)
         original, copy = receiver.requests

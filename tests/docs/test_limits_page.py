@@ -20,7 +20,8 @@ pytestmark = pytest.mark.real_migrations
 
 SECOND = 1_000_000
 DOCS = Path(__file__).parents[2] / "docs"
-FLAT = " ".join(word for page in ("operate", "reference") for word in (DOCS / page / "limits.md").read_text().split())
+PAGES = ("operate/limits.md", "operate/sizing.md", "reference/limits.md")
+FLAT = " ".join(word for page in PAGES for word in (DOCS / page).read_text().split())
 
 
 def test_the_configuration_example_is_valid() -> None:

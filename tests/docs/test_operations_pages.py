@@ -24,7 +24,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["operate/maintenance.md", "operate/backups.md", "operate/alerts.md", "operate/access.md"]
+    "name", ["operate/maintenance.md", "operate/backups.md", "operate/monitoring.md", "operate/access.md"]
 )
 def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
     commands = re.findall(r"^\$ redrive ([^#>\n]+)", (DOCS / name).read_text("utf-8"), re.MULTILINE)

@@ -34,8 +34,8 @@ def test_guide_invoices_every_order_once_except_the_cancelled_one(tmp_path: Path
     with walkthrough(tmp_path) as reader:
         operator = Operator()
         operator.apps = reader.apps
-        operator.follow("operate/incidents", until="Find retry loops")  # tests/doctor runs that section
-    assert sorted(re.findall(r"^invoice (\d) with", operator.output, re.MULTILINE)) == ["1", "2", "3", "4", "6", "7"]
+        operator.follow("operate/incidents")
+    assert sorted(re.findall(r"^invoice (\d) for", operator.output, re.MULTILINE)) == ["1", "2", "3"]
 
 
 @pytest.mark.slow

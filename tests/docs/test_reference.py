@@ -48,12 +48,6 @@ def test_the_python_reference_describes_every_method_that_the_manual_names() -> 
             assert f"# `{name}`\n" in pages
 
 
-def test_the_python_index_keeps_the_anchors_of_the_single_page() -> None:
-    index = (ROOT / "docs/reference/python-api.md").read_text(encoding="utf-8")
-    for anchor, page in [("redriveenqueue", "jobs"), ("appdestinations", "webhooks"), ("tenantview", "sweeps")]:
-        assert re.search(rf'<a id="{anchor}"></a>\[\S+\]\(python/{page}.md#{anchor}\)', index)
-
-
 def test_cli_reference_lists_every_command_and_option() -> None:
     shared = keys("reference/cli.md", "Global options")
     for path, command in COMMANDS.items():

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.support.pages import section
 
 from redrive.cli.options import with_options
 from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, Policy
@@ -59,10 +60,11 @@ def test_documented_retry_schedules_match_the_default_policies(
 
 def test_documented_worker_concurrency_matches_the_default_settings() -> None:
     settings = WorkerSettings()
-    section = (
-        (DOCS / "operate/deploy.md").read_text().partition("## Job slots and webhook slots")[2].partition("\n#")[0]
-    )
-    assert {settings.slots, settings.for_threads().slots} <= set(map(int, re.findall(r"\d+", section)))
+    for text in (
+        section("operate/deploy.md", "Choose the concurrency"),
+        section("reference/workers.md", "Job slots and webhook slots"),
+    ):
+        assert {settings.slots, settings.for_threads().slots} <= set(map(int, re.findall(r"\d+", text)))
     assert settings.spare == settings.slots // 5
 
 

@@ -1,4 +1,4 @@
-"""The tables, headers and verification example in docs/webhooks/protocol.md match the code."""
+"""The tables, headers and verification example of the webhook protocol match the code."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from redrive.webhooks.signing import Signer, generate_secret
 
 pytestmark = pytest.mark.real_migrations
 
-PAGE = (Path(__file__).parents[2] / "docs" / "webhooks/protocol.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "reference/protocol.md").read_text() + (DOCS / "webhooks/protocol.md").read_text()
 TABLE = OutcomeTable()
 
 

@@ -16,7 +16,7 @@ LOG = ROOT / "examples" / "doctor" / "log.csv"
 @pytest.mark.slow
 @pytest.mark.promise("doctor-page", "doctor-shows-the-path")
 def test_documented_output_matches_the_command() -> None:
-    page = (ROOT / "docs" / "operate/incidents.md").read_text("utf-8")
+    page = (ROOT / "docs" / "reference/incidents.md").read_text("utf-8")
     command, printed = re.findall(r"(?ms)^```console\n\$ redrive (doctor .*?)\n(.*?)^```$", page)[0]
     result = call(*command.split(), cwd=ROOT)
     assert (result.code, result.err) == (5, "")

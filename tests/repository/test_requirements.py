@@ -118,7 +118,7 @@ def test_unknown_service_name_in_the_test_without_variable_is_an_error(monkeypat
 
 
 def test_contributing_md_lists_every_service_and_tool_that_the_tests_need() -> None:
-    guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    guide = (ROOT / "docs/contributing/testing.md").read_text(encoding="utf-8")
     assert [name for name in needs.BY_NAME if f"`{name}`" not in guide] == []
 
 

@@ -646,7 +646,8 @@ def test_makefile_has_every_target_mentioned_in_contributing_md() -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
     targets = set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
     assert {"setup", "demo", "test", "test-full", "check", "bench", "bench-saas", "clean", "help"} <= targets
-    assert set(re.findall(r"`make ([a-z-]+)", (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8"))) <= targets
+    for page in (ROOT / "CONTRIBUTING.md", *ROOT.glob("docs/contributing/*.md")):
+        assert set(re.findall(r"(?:^|`)make ([a-z-]+)", page.read_text(encoding="utf-8"), re.MULTILINE)) <= targets
 
 
 @pytest.mark.promise("wheel-works")

@@ -1,4 +1,4 @@
-"""pytest plugin that adds the marks by which tools/test selects tests. CONTRIBUTING.md describes them."""
+"""pytest plugin that adds the marks by which tools/test selects tests. docs/contributing/testing.md describes them."""
 
 from __future__ import annotations
 

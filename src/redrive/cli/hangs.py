@@ -24,6 +24,8 @@ def stacks(
     """Show the live stacks of long-running and hung attempts.
 
     Lists the attempts that have run for 45 seconds or past their timeout, stalled ones first.
+
+    Example: redrive worker stacks --handler export
     """
     from redrive.cli.timeline_output import print_frames
     from redrive.ledger.stats.hangs import end_command

@@ -99,13 +99,18 @@ def check_overrides(session: CliSession) -> Iterator[CheckResult]:
     yield from app.ledger.read_sync(query)
 
 
-def check_tenant_use(session: CliSession) -> Iterator[CheckResult]:
-    """Warn if nearly all recent work belongs to the ``default`` tenant, which inherits no limits."""
+def newest_tenants(session: CliSession) -> list[str]:
+    """Return the tenant of each of the newest deliveries, except alerts."""
     from redrive.ledger.queries.criteria import DeliveryFilter
 
     backend = session.api_client or session.app()  # not confined to the tenant of --tenant
     newest = backend.operations.search(DeliveryFilter(), limit=_SAMPLE_SIZE).items
-    tenants = [delivery.tenant for delivery in newest if delivery.tenant != ALERT_TENANT]
+    return [delivery.tenant for delivery in newest if delivery.tenant != ALERT_TENANT]
+
+
+def check_tenant_use(session: CliSession) -> Iterator[CheckResult]:
+    """Warn if nearly all recent work belongs to the ``default`` tenant, which inherits no limits."""
+    tenants = newest_tenants(session)
     if tenants and (count := tenants.count(DEFAULT_TENANT)) >= _NEARLY_ALL * len(tenants):
         yield warning(
             "tenant limits",

@@ -84,7 +84,7 @@ class DeliveryView(Record):
     last_location: str | None = None
     """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
+    """Why its effect is unknown: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
     ``idempotent``.
     """
     throttled: int = 0
@@ -270,7 +270,7 @@ class DeadLetterView(Record):
     last_location: str | None = None
     """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
+    """Why its effect is unknown: ``no_response``, ``error_response``, ``exception``, ``checkpoint``, ``imported`` or
     ``idempotent``.
     """
     key: str = ""

@@ -50,7 +50,7 @@ class Sample(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SimulationResult:
-    """The outcome of one policy on one fleet. ``docs/reference/operations.md`` defines each figure."""
+    """The outcome of one policy on one fleet. ``docs/reference/tuning.md`` defines each figure."""
 
     policy: str
     fleet: Scaling

@@ -1,7 +1,7 @@
 """Scenarios: a workload, its failures and the retry policies to compare, read from TOML.
 
 The fields of each class are the keys of its table. Durations are in microseconds, and ``at`` is measured from the start
-of the simulation. ``docs/reference/operations.md`` describes the format.
+of the simulation. ``docs/reference/tuning.md`` describes the format.
 """
 
 from __future__ import annotations

@@ -360,7 +360,16 @@ class Worker:
         self.stop()
 
     async def _claim(self, exit_condition: ExitCondition) -> None:
-        """Claim deliveries, start them and wait for more, until stopped or out of work."""
+        """Claim deliveries, start them and wait for more, until stopped or out of work.
+
+        The plain path: request as many leases as there are free slots, and start them. If more are due, repeat.
+        Otherwise, exit if the condition is met, or wait for a notification or the next due time. After an error, back
+        off and try again.
+
+        The rest only changes when the next claim is sent. With many free slots, it is sent early, and becomes
+        ``_pending_claim``. During a backlog, a short pause fills it, unless the worker prefetches. A worker that is
+        being recycled sends none.
+        """
         failures = self._claim_failures
         while not self._stopping.is_set():
             if self.is_recycling and self._pending_claim is None:

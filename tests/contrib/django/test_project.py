@@ -269,7 +269,7 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project, django6: str) -> None:
     project.python = django6
-    (recipe,) = (code for code in examples("start/django") if code.startswith("# shop/tenancy.py"))
+    (recipe,) = examples("reference/django")
     (project.folder / "shop/tenancy.py").write_text(recipe)
     (project.folder / "shop/tasks/visits.py").write_text(TENANT_TASKS)
     project.database["ENGINE"] = "django_tenants.postgresql_backend"

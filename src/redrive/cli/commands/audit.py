@@ -105,6 +105,8 @@ def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> in
     """Write audit log entries to stdout as JSON Lines or CSV, oldest first.
 
     In CSV, a cell that a spreadsheet would treat as a formula is prefixed with an apostrophe.
+
+    Example: redrive ledger audit export --csv --since 30d
     """
     from redrive.operations.audit import csv_lines
 
@@ -128,6 +130,8 @@ def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
 
     Reports the first entry that was edited, deleted, moved or inserted, and exits with 1 if there is one. Detecting a
     truncated or completely rewritten log requires an earlier --checkpoint.
+
+    Example: redrive ledger audit verify
     """
     audit = session.app().audit
     checkpoints = "\n".join(map(_read_checkpoints, checkpoint)) if checkpoint else ()
@@ -182,6 +186,8 @@ def checkpoint(session: CliSession) -> int | None:
     """Print a one-line checkpoint of the audit log for later verification.
 
     Store it where users with write access to the ledger cannot change it.
+
+    Example: redrive ledger audit checkpoint
     """
     new_checkpoint = session.app().audit.checkpoint()
     if session.out.is_table:

@@ -157,7 +157,10 @@ def show(session: CliSession, delivery: Id) -> int | None:
 
 
 def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
-    """Count open dead letters by destination, cause and category, the most frequent first."""
+    """Count open dead letters by destination, cause and category, the most frequent first.
+
+    Example: redrive dead count --since 1d
+    """
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     counts = operations.dead_letter_counts(filters)

@@ -225,6 +225,8 @@ def approve_discard(
     """Approve another user's discard of exactly these dead letters.
 
     A discard needs approval if it exceeds the approve_discard_over recovery rule.
+
+    Example: redrive dead approve-discard --destination staging --reason 'test data'
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_selection(session, options, deliveries)

@@ -141,7 +141,10 @@ def list_(
     session: CliSession,
     removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
-    """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants."""
+    """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants.
+
+    Example: redrive destination list --tenant acme
+    """
     all_tenants = session.all_tenants
     destinations = session.backend().destinations.list(tenant=None if all_tenants else session.tenant, removed=removed)
     active_pauses = session.operations.pausing.active_pauses()
@@ -348,7 +351,10 @@ def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
 
 
 def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
-    """Enable a destination and release its held deliveries."""
+    """Enable a destination and release its held deliveries.
+
+    Example: redrive destination enable orders --reason 'receiver fixed'
+    """
     destinations = session.backend().destinations
     destination = destinations.get(name)
     with session.out.progress("releasing") as progress:
@@ -366,6 +372,8 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
     """Disable a destination and hold its pending deliveries.
 
     Held deliveries use no attempts, but still expire at their maximum age.
+
+    Example: redrive destination disable orders --reason 'customer asked'
     """
     destinations = session.backend().destinations
     destination = destinations.get(name)

@@ -20,6 +20,8 @@ def list_(session: CliSession) -> int | None:
 
     Also shows the workers that decode each version. You can remove a decoder once no unfinished delivery uses its
     version and you will not replay dead letters of that version.
+
+    Example: redrive worker versions
     """
     view = session.operations.envelopes()
     output = session.out

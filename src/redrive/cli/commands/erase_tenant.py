@@ -62,7 +62,10 @@ def erasures(
     session: CliSession,
     name: Annotated[str | None, typer.Argument(help="Show this tenant's latest erasure", metavar="TENANT")] = None,
 ) -> int | None:
-    """List the unfinished erasures, or show one tenant's progress or final report."""
+    """List the unfinished erasures, or show one tenant's progress or final report.
+
+    Example: redrive ledger erasures acme
+    """
     output, service = session.out, session.backend().erasures
     if name is not None:
         _print_erasure(output, service.show(name))

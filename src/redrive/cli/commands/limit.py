@@ -94,6 +94,8 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
     """Remove a scope's limits, reverting to those in the configuration or inherited from '*'.
 
     To remove a single limit, set it to none, as in limit set --rate none.
+
+    Example: redrive limit clear --destination orders
     """
     limits = session.backend().limits
     gate, _ = apply_to_gate(
@@ -112,7 +114,10 @@ def unblock(
     options: dict[str, Any],
     reason: Reason,
 ) -> int | None:
-    """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker."""
+    """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker.
+
+    Example: redrive limit unblock --destination orders --reason 'quota raised'
+    """
     limits = session.backend().limits
     gate, _ = apply_to_gate(
         session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor)
@@ -125,7 +130,10 @@ def unblock(
 
 
 def list_(session: CliSession) -> int | None:
-    """List active limits, blocks, pauses and tripped circuit breakers."""
+    """List active limits, blocks, pauses and tripped circuit breakers.
+
+    Example: redrive limit list
+    """
     views = session.backend().limits.list()
     if not session.out.is_table:
         session.out.records(gates_json(session, views))

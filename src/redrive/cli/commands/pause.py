@@ -226,7 +226,7 @@ def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, 
         session.out.line("the number of waiting deliveries that may already have taken effect is not known")
         return
     if not ambiguous.count and not ambiguous.more:
-        session.out.line("no waiting delivery in this scope has an ambiguous outcome")
+        session.out.line("no waiting delivery in this scope has an unknown outcome")
         return
     scope_options = ""
     if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):

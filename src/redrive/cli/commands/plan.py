@@ -88,7 +88,10 @@ def list_(
     session: CliSession,
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
-    """List replay plans, newest first."""
+    """List replay plans, newest first.
+
+    Example: redrive replay list --limit 5
+    """
     replays = session.backend().plans.list(limit=limit)
     now = session.now()
     if not session.out.is_table:
@@ -179,7 +182,10 @@ def items(
     after: After = None,
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
-    """List the result of each delivery in a replay, oldest first."""
+    """List the result of each delivery in a replay, oldest first.
+
+    Example: redrive replay items rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
+    """
     replay_items, next_cursor = session.backend().plans.items(redrive, actor=session.actor, after=after, limit=limit)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in replay_items), {"next": next_cursor})
@@ -190,7 +196,7 @@ def items(
         [
             (
                 item.delivery or item.event or item.original or "no longer on the ledger",
-                "in doubt" if item.in_doubt else "duplicate" if item.original else "safe",
+                "unknown" if item.in_doubt else "duplicate" if item.original else "safe",
                 item.state.replace("_", " "),
                 item.why or "-",
                 "-" if item.at is None else format_time(item.at, now),
@@ -204,7 +210,10 @@ def items(
 
 
 def diff(session: CliSession, redrive: Redrive) -> int | None:
-    """Show what has changed since a plan was created. Reads every dead letter in the plan."""
+    """Show what has changed since a plan was created. Reads every dead letter in the plan.
+
+    Example: redrive replay diff rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
+    """
     changes = session.backend().plans.diff(redrive, actor=session.actor)
     if not session.out.is_table:
         session.out.document(changes.as_dict())
@@ -224,6 +233,8 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.
+
+    Example: redrive replay approve rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason reviewed
     """
     check_reason(reason)
     if session.out.is_table:
@@ -234,7 +245,10 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
 
 
 def reject(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
-    """Reject a replay plan, leaving its dead letters unchanged."""
+    """Reject a replay plan, leaving its dead letters unchanged.
+
+    Example: redrive replay reject rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'too wide'
+    """
     check_reason(reason)
     view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
     print_replay_change(session, view, f"rejected: {view.id}; nothing was sent")
@@ -255,6 +269,8 @@ def rules(
 
     A threshold set with --approve-over is stored in the ledger and overrides every user's configuration. Changing it
     requires --reason and is recorded in the audit log.
+
+    Example: redrive replay rules --approve-over 1000 --reason 'change policy'
     """
     from redrive.recovery.rules import is_stored
 

@@ -105,7 +105,7 @@ _SKIP_REASONS: Final[Mapping[str, str]] = {
 }
 _VERDICTS: Final[Mapping[str, str]] = {
     EffectVerdict.NONE: "safe: it has not taken effect",
-    EffectVerdict.IN_DOUBT: "in doubt: it may have taken effect",
+    EffectVerdict.IN_DOUBT: "unknown: it may have taken effect",
     EffectVerdict.APPLIED: "applied: it took effect",
     Ambiguity.IDEMPOTENT: "safe: the handler is idempotent",
     Ambiguity.CHECKPOINT: "partly run: a replay continues from its checkpoint",
@@ -244,7 +244,9 @@ def show_preview(
         )
     safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
-        output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
+        output.note(
+            f"unknown outcome: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice"
+        )
     elif unsafe_count := in_doubt - found.retryable - max(safe_count, error_responses):
         risk = "receivers that do not deduplicate by webhook-id may process these twice"
         if not all(found.event_types):  # jobs have no event type

@@ -41,6 +41,8 @@ def start(session: CliSession, redrive: Redrive) -> int | None:
     """Start a planned replay.
 
     Returns immediately. Running workers, or redrive replay watch, requeue the deliveries at the planned rate.
+
+    Example: redrive replay start rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
     view = session.backend().releases.start(redrive, actor=session.actor, attended=is_interactive())
     print_replay_change(session, view)
@@ -53,6 +55,8 @@ def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | Non
 
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
     the replay halted automatically. Exits with 8 if it has not finished.
+
+    Example: redrive replay watch rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
     wait_s = read_seconds(wait, "wait")
     if current_dry_run() is not None:
@@ -162,7 +166,10 @@ def resume(
         str | None, typer.Option("--rate", help="New replay rate, such as 4/s (default: unchanged)", metavar="RATE")
     ] = None,
 ) -> int | None:
-    """Resume a halted replay."""
+    """Resume a halted replay.
+
+    Example: redrive replay resume rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'receiver fixed'
+    """
     check_reason(reason)
     new_rate = None if rate is None else Rate.parse(rate)
     view = session.backend().releases.resume(
@@ -178,7 +185,10 @@ def set_rate(
     rate: Annotated[str, typer.Argument(help="New replay rate, such as 4/s or 100/min")],
     reason: Reason,
 ) -> int | None:
-    """Change a replay's rate, up to the planned rate."""
+    """Change a replay's rate, up to the planned rate.
+
+    Example: redrive replay set-rate rdr_01j9x6m2q8r4t7v0w3y5z8b1cd 2/s --reason overload
+    """
     check_reason(reason)
     view = session.backend().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
     print_replay_change(session, view)
@@ -186,7 +196,10 @@ def set_rate(
 
 
 def end(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
-    """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
+    """End a replay permanently. Unsent deliveries remain dead letters and can join another plan.
+
+    Example: redrive replay end rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason superseded
+    """
     check_reason(reason)
     view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
     print_replay_change(session, view)
@@ -198,6 +211,8 @@ def report(session: CliSession, redrive: Redrive) -> int | None:
 
     Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were
     not sent, or if the replay halted automatically.
+
+    Example: redrive replay report rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
     view = session.backend().plans.show(redrive)
     if session.out.is_table:

@@ -35,7 +35,10 @@ def suggest(
         ),
     ] = None,
 ) -> int | None:
-    """Read a table's schema and print a commented policy for redrive.toml. Changes nothing."""
+    """Read a table's schema and print a commented policy for redrive.toml. Changes nothing.
+
+    Example: redrive sweep suggest note
+    """
     text = session.app().sweeps.suggest(table, database=database)
     if session.out.is_table:
         session.out.raw(text.rstrip("\n"))
@@ -66,6 +69,8 @@ def check(
     """Check indexes, types, triggers and privileges, and count expired and held rows. Changes nothing.
 
     Exits with 5 if a policy has an error that prevents sweeps, or fails its rehearsal.
+
+    Example: redrive sweep check notes
     """
     from redrive.cleanup.checks.check import by_severity
 
@@ -117,6 +122,8 @@ def install(
     """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent.
 
     Then prints the errors and warnings of sweep check, which do not change the exit status.
+
+    Example: redrive sweep install --dry-run
     """
     sweeps = session.app(handlers=True).sweeps
     if sql:
@@ -160,7 +167,10 @@ def uninstall(
     ] = None,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation")] = False,
 ) -> int | None:
-    """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives."""
+    """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives.
+
+    Example: redrive sweep uninstall --reason 'policy retired' --dry-run
+    """
     sweeps = session.app(handlers=True).sweeps
     script = sweeps.uninstall_sql(database=database, force=force)
     if sql:

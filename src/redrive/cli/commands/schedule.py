@@ -68,7 +68,10 @@ def list_(
         int, typer.Option("--limit", "-n", help="Maximum number of tenants' schedules to show", min=1, metavar="N")
     ] = 100,
 ) -> int | None:
-    """List the declared schedules and then tenants' schedules, with their next due time and last result."""
+    """List the declared schedules and then tenants' schedules, with their next due time and last result.
+
+    Example: redrive schedule list --fail
+    """
     remaining = _tenant_schedules(session)
     tenant_views = list(islice(remaining, limit + 1))
     try:
@@ -118,7 +121,10 @@ def _print_declared(session: CliSession, schedules: Sequence[ScheduleView], now:
 
 
 def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
-    """Show a schedule's upcoming run times, in UTC and in its own time zone."""
+    """Show a schedule's upcoming run times, in UTC and in its own time zone.
+
+    Example: redrive schedule next report --limit 3
+    """
     due_times: Sequence[int]
     if (view := _find_tenant_schedule(session, name)) is not None:
         timing = read_timing(view.timing)
@@ -194,14 +200,20 @@ def backfill(
 
 
 def pause(session: CliSession, name: Name, reason: Reason) -> int | None:
-    """Pause a schedule. A run in progress is allowed to finish."""
+    """Pause a schedule. A run in progress is allowed to finish.
+
+    Example: redrive schedule pause report --reason maintenance
+    """
     check_reason(reason)
     _print_state(session, _service_for(session, name).pause(name, reason=reason, actor=session.actor))
     return 0
 
 
 def resume(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
-    """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill."""
+    """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill.
+
+    Example: redrive schedule resume report
+    """
     _print_state(session, _service_for(session, name).resume(name, reason=reason, actor=session.actor))
     return 0
 
@@ -210,6 +222,8 @@ def remove(session: CliSession, name: Name, reason: Reason) -> int | None:
     """Remove a schedule that the application no longer defines. Its history and deliveries are kept.
 
     With --tenant, this deletes that tenant's schedule.
+
+    Example: redrive schedule remove report --reason retired
     """
     check_reason(reason)
     is_declared = _find_tenant_schedule(session, name) is None
@@ -233,7 +247,10 @@ def history(
     ] = None,
     limit: Limit = 20,
 ) -> int | None:
-    """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it."""
+    """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it.
+
+    Example: redrive schedule history report --limit 5
+    """
     occurrences = _service_for(session, name).history(name, decision=decision, limit=limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in occurrences)

@@ -56,7 +56,10 @@ def set_(
 
 
 def list_(session: CliSession) -> int | None:
-    """List the event types and versions that have a schema."""
+    """List the event types and versions that have a schema.
+
+    Example: redrive destination schema list
+    """
     destinations = session.backend().destinations
     records = [{"event_type": name, "schema": schema} for name, schema in destinations.schemas().items()]
     with contextlib.suppress(NotFound):  # an API server before 0.8.0 has no such route
@@ -79,7 +82,10 @@ def list_(session: CliSession) -> int | None:
 def remove(
     session: CliSession, event_type: EventType, reason: WhyNot = None, version: SchemaVersion = None
 ) -> int | None:
-    """Remove the schema of an event type, or of one of its versions."""
+    """Remove the schema of an event type, or of one of its versions.
+
+    Example: redrive destination schema remove order.paid --reason retired
+    """
     destinations, name = session.backend().destinations, schema_name(event_type, version)
     names = (
         list(destinations.schemas()) if version is None else list(starmap(schema_name, destinations.version_schemas()))

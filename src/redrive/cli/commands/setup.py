@@ -300,9 +300,14 @@ def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMig
 
 
 def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
-    """Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.
+    """Check the installation, and its readiness for production.
 
-    Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
+    Checks the ledger's connection, schema, settings, size, clock and privileges, and the configured queues. Unless the
+    environment is development or test, also reports the items of the production checklist that it can see.
+
+    Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails, but not for a warning.
+
+    Example: redrive check --environment production
     """
     from redrive.cli.alert_checks import check_alerts, send_test_alert
     from redrive.cli.limit_checks import (
@@ -311,6 +316,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         check_overrides,
         check_templates,
     )
+    from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage, read_retention
@@ -372,6 +378,10 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         handlers = app.job_handlers if session.settings.app else None
         findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
     findings += _check_proxy(session)
+    is_development = app.environment in NOT_PRODUCTION
+    if has_schema and session.selected_tenant is None and not is_development:
+        with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
+            findings += check_production(session, periods)
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
         results = [check_result._asdict() for check_result in findings]
@@ -379,6 +389,8 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         session.out.document({"ok": is_healthy, "checks": results, "rollback": limit})
         return 0 if is_healthy else 1
     _print_findings(session, findings)
+    if is_healthy and is_development:
+        session.out.note(f"this is a {app.environment} ledger; before you go live, follow {CHECKLIST}")
     return 0 if is_healthy else 1
 
 
@@ -463,6 +475,8 @@ def config(session: CliSession) -> int | None:
     """Show every setting with its value and source.
 
     The password in the ledger URL is hidden.
+
+    Example: redrive config --profile production
     """
     from redrive.ledger import opening
 
@@ -510,6 +524,8 @@ def version(session: CliSession) -> int | None:
     """Show the versions of redrive, Python and the database driver.
 
     Also warns if the SQLite version has a known defect.
+
+    Example: redrive config version
     """
     from redrive.ledger import opening
     from redrive.ledger.sqlite.connect import wal_defect

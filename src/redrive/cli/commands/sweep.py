@@ -76,7 +76,10 @@ def plan(
         bool, typer.Option("--explain", help="Show the database's query plan instead of row counts")
     ] = False,
 ) -> int | None:
-    """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing."""
+    """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing.
+
+    Example: redrive sweep plan notes
+    """
     as_of = None if at is None else read_instant(at, "at")
     if explain:
         lines = session.app(handlers=True).sweeps.explain(policy, as_of)
@@ -177,7 +180,10 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
 
 
 def confirm(session: CliSession, sweep: Sweep, reason: Reason, yes: UnusedYes = False) -> int | None:
-    """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log."""
+    """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log.
+
+    Example: redrive sweep confirm notes:2026-08-21T02:00Z --reason reviewed
+    """
     check_reason(reason)
     _refuse_other_tenants(session, sweep.partition(":")[0])
     _print_summary(session, _sweeps(session).confirm(sweep, reason=reason, actor=session.actor))
@@ -185,7 +191,10 @@ def confirm(session: CliSession, sweep: Sweep, reason: Reason, yes: UnusedYes = 
 
 
 def forecast(session: CliSession, policy: Policy) -> int | None:
-    """Estimate the duration of a policy's next sweep, and whether it fits the schedule."""
+    """Estimate the duration of a policy's next sweep, and whether it fits the schedule.
+
+    Example: redrive sweep forecast notes
+    """
     estimate = _sweeps(session).forecast(policy)
     if session.out.is_table:
         session.out.line(_forecast_text(estimate))
@@ -201,7 +210,10 @@ def list_(
         int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")
     ] = 20,
 ) -> int | None:
-    """List sweeps, the latest first."""
+    """List sweeps, the latest first.
+
+    Example: redrive sweep list notes
+    """
     sweeps = _sweeps(session).latest(policy, limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in sweeps)
@@ -256,7 +268,10 @@ def report(
         Path | None, typer.Option("--html", help="Write the report to this HTML file", metavar="FILE")
     ] = None,
 ) -> int | None:
-    """Show a sweep's results for each tenant."""
+    """Show a sweep's results for each tenant.
+
+    Example: redrive sweep report notes:2026-08-21T02:00Z --html report.html
+    """
     sweeps = _sweeps(session)
     with explain_policy_name(session, sweep, "report"):
         view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
@@ -302,7 +317,10 @@ def report(
 
 
 def verify(session: CliSession, sweep: Sweep) -> int | None:
-    """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes."""
+    """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes.
+
+    Example: redrive sweep verify notes:2026-08-21T02:00Z
+    """
     with explain_policy_name(session, sweep, "verify"):
         proof = _sweeps(session).verify(sweep)
     if not session.out.is_table:
@@ -317,7 +335,10 @@ def verify(session: CliSession, sweep: Sweep) -> int | None:
 
 
 def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
-    """Cancel a sweep. It deletes nothing after this command returns."""
+    """Cancel a sweep. It deletes nothing after this command returns.
+
+    Example: redrive sweep cancel notes:2026-08-21T02:00Z --reason 'wrong period'
+    """
     check_reason(reason)
     describe_change(f"cancel sweep {sweep}")
     _print_summary(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
@@ -325,7 +346,10 @@ def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
 
 
 def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | None:
-    """Resume a sweep that was cancelled, or interrupted while starting."""
+    """Resume a sweep that was cancelled, or interrupted while starting.
+
+    Example: redrive sweep resume notes:2026-08-21T02:00Z
+    """
     _refuse_other_tenants(session, sweep.partition(":")[0])
     describe_change(f"resume sweep {sweep}")
     view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)

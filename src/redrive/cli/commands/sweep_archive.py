@@ -124,7 +124,10 @@ def restore(
 
 
 def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
-    """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log."""
+    """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log.
+
+    Example: redrive sweep export notes:2026-08-21T02:00Z --tenant acme --reason 'request 4711'
+    """
     with explain_policy_name(session, sweep, "export"):
         rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
     if session.out.is_table:

@@ -87,7 +87,10 @@ def create(
 
 
 def list_(session: CliSession) -> int | None:
-    """List all tokens, including expired and revoked ones, newest first."""
+    """List all tokens, including expired and revoked ones, newest first.
+
+    Example: redrive token list
+    """
     tokens = session.app().tokens.list()
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in tokens)
@@ -130,7 +133,10 @@ def revoke(
     token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
     reason: WhyNot = None,
 ) -> int | None:
-    """Revoke a token and end its console sessions immediately."""
+    """Revoke a token and end its console sessions immediately.
+
+    Example: redrive token revoke tok_01j9x6m2q8r4t7v0 --reason leaked
+    """
     view = session.app().tokens.revoke(token, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document(view.as_dict())

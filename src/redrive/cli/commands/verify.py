@@ -31,6 +31,8 @@ def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = N
     """Check that each delivery's state matches its history.
 
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.
+
+    Example: redrive ledger verify
     """
     operations = session.app().operations
     output = session.out

@@ -153,6 +153,8 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
 
     Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
+
+    Example: redrive status stats --window 1h
     """
     stats = session.backend().insight.statistics(duration_us(window, "window"))
     if not session.out.is_table:

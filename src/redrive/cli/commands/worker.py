@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from redrive.cli import hangs
-from redrive.cli.command import command, default
+from redrive.cli.command import CliGroup, command, default
 from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS, flag_name
@@ -81,7 +81,7 @@ def register(app: typer.Typer) -> None:
     command(group, "list")(list_)
     command(group, "stacks")(hangs.stacks)
     command(group, "interrupt", settings=("actor",), changes=True)(hangs.interrupt)
-    app.add_typer(group, name="worker")
+    app.add_typer(group, name="worker", cls=CliGroup)
     relay_settings = ("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe")
     command(app, "relay", settings=relay_settings)(relay)
 
@@ -449,6 +449,8 @@ def list_(session: CliSession) -> int | None:
     """List the workers that have not shut down.
 
     A worker is silent after three missed heartbeats, and stale after two minutes without one.
+
+    Example: redrive worker list -o json
     """
     workers = session.operations.workers()
     if not session.out.is_table:

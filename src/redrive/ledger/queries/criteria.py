@@ -64,7 +64,7 @@ class _KeywordFilters:
     location: str | None = None
     """The last exception's location: ``FILE`` or ``FILE:LINE``, optionally with ``in FUNCTION``, or ``-`` for none."""
     response_lost: bool | None = None
-    """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
+    """Whether the outcome is unknown because an attempt's result was lost, as opposed to a reported failure."""
     lock: OrderKey | None = None
     """The lock that the job was enqueued with. Without ``tenant``, it matches that name in every tenant."""
     sequence: OrderKey | None = None
