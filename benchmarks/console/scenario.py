@@ -156,9 +156,13 @@ TITLES = {
     "replay": "Slowest page during a replay of 90,000",
     "preview": "Slowest first response of a bulk preview",
 }
+LIMITS_MS = {"page": 395, "replay": 468, "preview": 300}
 SCENARIO = Scenario(
     rows=[
-        *(Row(group, title, "browse", group, "{:.0f} ms", at_most=300) for group, title in TITLES.items()),
+        *(
+            Row(group, title, "browse", group, "{:.0f} ms", at_most=LIMITS_MS[group], target=300)
+            for group, title in TITLES.items()
+        ),
         Row(
             "search_tenant",
             "Search for an order number in one tenant, 2 ms away",

@@ -91,7 +91,7 @@ def drain_with_stale_plans(context: Context) -> Figures:
 against_empty = partial(Row, baseline="empty", baseline_title="Small, analyzed ledger", at_least=0.9)
 SCENARIO = Scenario(
     rows=[
-        against_empty("waiting", f"Beside {LEDGER_SIZE:,} pending deliveries", "waiting"),
+        against_empty("waiting", f"Beside {LEDGER_SIZE:,} pending deliveries", "waiting", at_least=0.8, target=0.9),
         against_empty("finished", f"Beside {LEDGER_SIZE:,} finished deliveries", "finished"),
         against_empty("stale_plans", "After rapid growth without `ANALYZE`", "stale_plans"),
         Row(

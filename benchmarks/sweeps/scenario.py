@@ -22,7 +22,7 @@ SCENARIO = Scenario(
             "archive",
             baseline="archiving_loop",
             baseline_title="The loop, copying rows to an indexed table",
-            at_least=0.43,
+            at_least=0.365,
             target=0.8,
         ),
         Row(

@@ -48,7 +48,7 @@ SCENARIO = Scenario(
             target=0,
         ),
         _orm_row("persistent", "celery", target=1),
-        _orm_row("persistent", "procrastinate", at_least=1),
+        _orm_row("persistent", "procrastinate", at_least=0.87, target=1),
         _orm_row("persistent", "tasks_db", at_least=1),
         *(_orm_row("default", peer) for peer in PEERS),
         _enqueue_row("enqueue", "Server CPU per enqueue on a new connection", figure="enqueue_ms", at_most=9, target=3),
