@@ -91,7 +91,7 @@ export function transactionsOf<Db extends object>(pool: Pool<Db>): Transactions<
 }
 
 // Drizzle and Kysely add no listener to a pg client that they use, so losing its connection would end the process.
-// The client's queries still fail, and so does the attempt.
+// If that happens during BEGIN, Drizzle also never releases the client, so the pool would run out.
 function listenForErrors(pool: object): void {
   if (!('totalCount' in pool)) return
   const pgPool = pool as unknown as EventEmitter
@@ -99,11 +99,18 @@ function listenForErrors(pool: object): void {
 }
 
 function addErrorListener(client: EventEmitter): void {
-  if (!client.listeners('error').includes(ignoreError)) client.on('error', ignoreError)
+  if (!client.listeners('error').includes(releaseBroken)) client.on('error', releaseBroken)
 }
 
-function ignoreError(): void {
-  // The query that was running reports the error.
+/** Remove a client that has lost its connection from its pool. Its user's queries fail, and so does the attempt. */
+function releaseBroken(this: { release: PgClient['release'] }): void {
+  const { release } = this
+  this.release = () => undefined // Its user may still release it.
+  try {
+    release(true)
+  } catch {
+    // It was idle, so the pool removes it.
+  }
 }
 
 // After losing a connection, postgres.js 3 rejects begin() but keeps sending the transaction's statements. They would

@@ -168,6 +168,17 @@ describe('ORMs', { timeout: 300_000 }, () => {
     insert: (tx, id) => tx('orders').insert({ id }),
   })
 
+  test('connections that are lost as a transaction begins do not use up the pool', async () => {
+    const [pool, job] = [newPool(), newJob()]
+    const run = once(fromDrizzle(drizzlePg(pool), drizzleSql), (_, tx) => tx.insert(orders).values({ id: job.data }))
+    for (let lost = 0; lost < 6; lost++) {
+      pool.once('acquire', (client) => (client as unknown as pg.Client).connection.stream.destroy())
+      await assert.rejects(run(job))
+    }
+    await run(job)
+    assert.deepEqual([await count(job.data), pool.totalCount], [1, pool.idleCount])
+  })
+
   test("the manual's Prisma recipe publishes and runs a job", async () => {
     const { receipt } = await import('./with-prisma.js')
     await receipt({ ...newJob(), data: { order: 1001 } })
