@@ -74,7 +74,7 @@ INTERNAL = {
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
     "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result naming",
-    "Redrive": " ".join(_PLUMBING),
+    "Redrive": _PLUMBING,
     "Releases": "run step",
     "Schedules": "rules timing",
     "SignatureFormat": "key",

@@ -84,12 +84,10 @@ _RETENTION_NOTE = (
     "the new ledger keeps every delivery unless you set retention, for example to "
     '{"delivered": "30d", "no_op": "30d", "cancelled": "30d", "dead": "90d"}'
 )
-_PLUMBING = frozenset(
-    {
-        *("accept", "attributed_to", "configured_limits", "configured_schedules", "confirms", "correction"),
-        *("has_explicit_retention", "hurry", "is_sandboxed", "job_handlers", "known_schedules", "path", "place"),
-        *("producer", "publish_system_event", "random", "recovery", "rejections", "set_default_retention", "signing"),
-    }
+_PLUMBING = (
+    "accept attributed_to configured_limits configured_schedules confirms correction has_explicit_retention hurry "
+    "is_sandboxed job_handlers known_schedules path place producer publish_system_event random recovery rejections "
+    "set_default_retention signing"
 )
 """Members for redrive's own packages. They keep working, but completion and the reference omit them."""
 
@@ -269,7 +267,7 @@ class Redrive(
         )
 
     def __dir__(self) -> list[str]:
-        return [name for name in super().__dir__() if name not in _PLUMBING]
+        return [name for name in super().__dir__() if name not in _PLUMBING.split()]
 
     @property
     def retention(self) -> RetentionRules | None:

@@ -22,6 +22,9 @@ from redrive.alerts.details import console_url
 from redrive.alerts.notices import opened_notice, resolved_notice
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
@@ -85,6 +88,34 @@ def test_link_survives_signing_in_and_recovers_only_the_reported_dead_letters(ap
     assert (reported in page, other in page, 'value="acknowledge"' in page) == (True, False, True)
     press(browser, browser.get(link(page, "Recover")).text, "Recover", reason="fixed")
     assert [replay.selected for replay in app.plans.list()] == [1]
+
+
+def test_replay_that_halts_itself_is_announced_once_and_resolves_when_it_is_cancelled(app, clock, notices):
+    for key in range(30):
+        app.enqueue("job", key=key, tenant="acme")
+    app.run(burst=True)
+    survey_after(app, clock, 40, 40)
+    plan = app.plans.create(Selection(DeadLetterFilter(handler="job")), reason="fixed", pacing=Pacing(canary=5))
+    app.releases.start(plan.id)
+    while app.releases.list_running():
+        clock.advance(1)
+        app.run(burst=True)
+    survey_after(app, clock, 40, 40, 600)
+    _, notice = notices
+    assert (notice["code"], notice["url"]) == ("replay_halted", f"{ORIGIN}/redrives/{plan.id}")
+    assert plan.id in open_signed_out(app, notice["url"])[1]
+
+    app.releases.end(plan.id, reason="still broken")
+    survey_after(app, clock, 40, 600, 40)
+    assert [(later["code"], later["status"]) for later in notices[2:]] == [("replay_halted", "resolved")]
+
+
+@sqlite_only
+def test_replay_that_an_operator_halts_is_no_incident(app):
+    plan = app.plans.create(Selection(deliveries=(kill_job(app),)), reason="fixed")
+    app.releases.start(plan.id)
+    app.releases.halt(plan.id, reason="wait")
+    assert [blocker.code for blocker in app.insight.health().blockers] == ["dead_letters"]
 
 
 @sqlite_only

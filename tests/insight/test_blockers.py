@@ -30,6 +30,7 @@ from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_o
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
+from redrive.recovery import steps
 
 ACME = Gate(GateKind.TENANT, "acme")
 CASES = {}
@@ -95,6 +96,12 @@ def leave_the_worker_idle(world):
 def schedule_an_event_that_reaches_nobody(world):
     world.app.tenant_schedules.set("report", tenant="acme", every="1m", event_type="a", destination=world.endpoint)
     world.desk.change("UPDATE @tenant_schedule SET error = ?", "the destination does not subscribe")
+
+
+@case("replay_halted", "incident", 3, None, "failing")
+def halt_the_replay_as_a_worker_would(world):
+    (replay,) = world.app.releases.list_running()
+    world.app.ledger.transact_sync(lambda tx, now: steps.halt(tx, now, replay, steps.SYSTEM_ACTOR, "too many failed"))
 
 
 @case("unsent", "warning", 1, None, None, clears=False)

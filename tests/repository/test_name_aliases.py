@@ -120,7 +120,7 @@ def test_old_names_work_but_are_not_listed() -> None:
         (redrive, "Rest", "BurstResult"),
     ]:
         assert getattr(owner, old) == getattr(owner, new)
-        assert {old, new}.intersection(dir(owner)) == {new} - _PLUMBING
+        assert {old, new}.intersection(dir(owner)) == {new}.difference(_PLUMBING.split())
 
 
 def test_a_module_that_imports_a_renamed_class_has_its_old_name() -> None:
@@ -190,5 +190,5 @@ def test_completion_shows_the_core_and_omits_plumbing_that_still_works(tmp_path:
         app.init()
         assert [name for name in dir(app) if name.startswith("recover")] == ["recover", "recoveries"]
         assert {"task", "publish", "limits"} <= set(dir(app))
-        assert [name for name in _PLUMBING if name in dir(app) or not hasattr(app, name)] == []
+        assert [name for name in _PLUMBING.split() if name in dir(app) or not hasattr(app, name)] == []
     assert {"Actor", "Role"} <= set(dir(redrive))

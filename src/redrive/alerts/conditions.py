@@ -44,6 +44,7 @@ _ALWAYS_FOUND: Final = (
     BlockerCode.SEQUENCE_STOPPED,
     BlockerCode.SECRETS_EXPIRED,
     BlockerCode.SCHEDULE_STUCK,
+    BlockerCode.REPLAY_HALTED,
     BlockerCode.DEAD_LETTERS,
     BlockerCode.ROWS_REMAIN,
     SURGE,

@@ -57,6 +57,8 @@ def _find_page(blocker: Mapping[str, Any]) -> tuple[str, Mapping[str, str | None
         return f"/deliveries/{blocker['delivery']}" if blocker["delivery"] else "/redrives", {}
     if code == BlockerCode.SCHEDULE_STUCK:
         return "/schedules", {"tenant": tenant}
+    if code == BlockerCode.REPLAY_HALTED:
+        return f"/redrives/{command.split()[2]}", {}
     if scope == "policy":
         words = command.split()
         return f"/sweeps/{words[-1]}" if words[-2:-1] == ["show"] else "/sweeps", {}

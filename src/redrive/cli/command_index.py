@@ -78,11 +78,13 @@ USUAL_OPTIONS: Final = {
     "--total-timeout --allow-http",
     "destination change": "--tenant --url --event-type --header --max-attempts --max-age --total-timeout --clear "
     "--reason --dry-run",
-    "recover": f"{_SELECTION} --reason --include-retryable --doubts-settled --rate --resume --yes",
+    "recover": "--handler --destination --tenant --category --error --since --reason --include-retryable "
+    "--allow-in-doubt --resume --yes --dry-run",
     "resend": "--destination --tenant --event-type --event-id --since --until --backfill --reason --rate --yes",
     "pause": "--handler --destination --tenant --all --reason --for --age --yes --dry-run",
     "cancel": f"{_SELECTION} --dead --reason --yes --dry-run",
-    "limit set": "--tenant --handler --destination --all --rate --concurrency --max-waiting --weight --exempt --reason",
+    "limit set": "--tenant --handler --destination --all --rate --burst --concurrency --max-waiting --weight "
+    "--exempt --reason --dry-run",
     "replay": f"{_SELECTION} --reason --rate --canary --halt-at --include-retryable --yes",
     "replay plan": f"{_SELECTION} --reason --rate --canary --halt-at --include-retryable",
 }

@@ -56,7 +56,7 @@ def _usual_options(ctx: Any, options: Sequence[Any]) -> list[Any]:
     """Return a command's ``USUAL_OPTIONS``, or else its own options, the common filters and ``--tenant``."""
     path = " ".join(reversed([context.info_name for context in _subcommand_contexts(ctx)]))
     if flags := USUAL_OPTIONS.get(MOVED.get(path, path)):
-        by_flag = {option.opts[0]: option for option in options}
+        by_flag = {flag: option for option in options for flag in option.opts}
         return [by_flag[flag] for flag in flags.split()]
     with only_common_filters(ctx):
         own = (option for option in options if not option.hidden and option.rich_help_panel != GLOBAL_PANEL)
@@ -138,8 +138,10 @@ def _sections(rows: Iterable[tuple[str, _Row]], width: int) -> Iterator[str]:
 
 def _wrap(text: str, width: int, prefix: str = "") -> str:
     """Wrap a text after a prefix, without splitting option names."""
-    indents = {"initial_indent": prefix, "subsequent_indent": " " * len(prefix)}
-    return textwrap.fill(text, width, break_long_words=False, break_on_hyphens=False, **indents)
+    indent = " " * len(prefix)
+    return textwrap.fill(
+        text, width, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
 
 
 def _wrap_command(command_line: str, width: int) -> str:

@@ -10,7 +10,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import EACH, Gate
-from redrive.domain.units import HOUR
+from redrive.domain.units import MINUTE
 from redrive.ledger.checks import CheckResult, ok, warning
 from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
@@ -69,8 +69,8 @@ def _check_alerts(session: CliSession) -> CheckResult:
     """Judge by the workers' surveys, because this process may have other settings than the workers."""
     app = session.app()
     surveys = app.ledger.read_sync(lambda tx: tx.rows(sql("maintenance_ran"), (ALERT_SURVEY,)))
-    if any(at > app.ledger.estimate() - HOUR for (at,) in surveys):
-        return ok("alerts", "a worker has looked for incidents in the last hour")
+    if any(at > app.ledger.estimate() - MINUTE for (at,) in surveys):
+        return ok("alerts", "a worker is looking for incidents")
     advice = "set alerts, restart the workers" if app.alerts is None else "start a worker with this setting"
     return warning("alerts", "no worker sends alerts", f"{advice}, and run: redrive check --test-alert")
 

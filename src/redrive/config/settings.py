@@ -228,7 +228,7 @@ class Settings:
     tenant: str = setting(
         "default",
         types.LABEL,
-        "Tenant of new work and destinations. If set, commands find only this tenant's IDs and names.",
+        "Tenant to act for. It owns new work and destinations, and commands find only its IDs and names.",
         default_text="the tenant named default, or the owner of an ID",
     )
     actor: str = setting(default_actor, types.LABEL, "Name to record in the audit log.", default_text="user@host")

@@ -19,6 +19,7 @@ _TITLES: Final = {
     BlockerCode.UNREACHABLE: "{} has lost a wake-up, with work waiting",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
     BlockerCode.SCHEDULE_STUCK: "{} has been missing its scheduled runs",
+    BlockerCode.REPLAY_HALTED: "A replay has been halted",
     BlockerCode.UNSENT: "{} has been missing events that were meant for it",
     BlockerCode.ROWS_REMAIN: "{} has been leaving expired rows",
     BlockerCode.SWEEP_REFUSED: "{} has been unable to sweep",
@@ -93,6 +94,8 @@ def _subject(visit: UserContext, blocker: WorkBlocker) -> str:
 def _link(visit: UserContext, blocker: WorkBlocker) -> tuple[str, str] | None:
     if blocker.code is BlockerCode.HANGING and blocker.scope == "handler" and visit.actor.is_unrestricted:
         return "View the live stack", f"/handlers/{blocker.name}"
+    if blocker.code is BlockerCode.REPLAY_HALTED:
+        return "View the replays", "/redrives"
     if blocker.scope == "destination" and (blocker.tenant is not None or visit.actor.is_unrestricted):
         return f"View {visit.destination_label(blocker.name)}", f"/destinations/{blocker.name}"
     if blocker.delivery is None:

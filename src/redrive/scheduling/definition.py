@@ -38,7 +38,7 @@ def _interval(raw: Any, name: str) -> int:
 
 
 OPTIONS: Final = {
-    "cron": Option(optional(string), "A [cron expression](../jobs/schedules.md#cron-syntax)."),
+    "cron": Option(optional(string), "A [cron expression](jobs.md#cron-syntax)."),
     "every": Option(optional(_interval), 'A fixed interval, such as ``"15m"``.'),
     "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
     "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),

@@ -435,16 +435,12 @@ OPTIONS: Final = options_of(
         "[Tables](../sweeps/running.md#children-and-foreign-keys) whose referring rows are deleted or set to NULL.",
     ),
     anonymise=Option(_read_anonymise, "Columns to overwrite instead of deleting the row."),
-    function=Option(
-        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that removes the rows."
-    ),
+    function=Option(_read_function, "Python only: a [function](sweeps.md#custom-functions) that removes the rows."),
     database=Option(_read_database, "A database URL or ``env:NAME``.", default_text="the ledger's database"),
     enabled=Option(boolean, "``false`` disables the policy, including sweeps in progress."),
     batch=Option(integer_in(1, DEFAULT_BATCH_SIZE), "Maximum rows per transaction."),
     partition=Option(integer_in(1, 10_000_000), "Maximum rows per delivery."),
-    divide=Option(
-        _read_function, "Python only: a [function](../sweeps/running.md#custom-functions) that partitions a sweep."
-    ),
+    divide=Option(_read_function, "Python only: a [function](sweeps.md#custom-functions) that partitions a sweep."),
     tenants=Option(
         _read_tenants,
         "Your [tenants table](../sweeps/running.md#tenants), optionally with a retention period per tenant.",
@@ -464,7 +460,7 @@ OPTIONS: Final = options_of(
     archive=Option(_read_keep_us, "How long deleted rows [can be restored](../sweeps/archives.md)."),
     history=Option(
         _read_keep_us,
-        "How long a finished sweep's [report and receipts](../sweeps/running.md#delete-old-reports) are kept.",
+        "How long a finished sweep's [report and receipts](sweeps.md#sweep-history) are kept.",
         default_text="forever",
     ),
     after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweeps/archives.md) for each deleted row."),

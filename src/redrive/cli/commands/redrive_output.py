@@ -39,7 +39,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.IN_DOUBT: (
         "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt"
     ),
-    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive replay list, then run or cancel it",
+    ExclusionReason.ELSEWHERE: "are in another replay: see redrive replay list, and start, resume or cancel it",
     ExclusionReason.DESTINATION_DISABLED: "have a disabled destination, which must be resumed first",
     ExclusionReason.PAUSED: "are paused: for details, see redrive why",
     ExclusionReason.GENERATIONS_SPENT: (

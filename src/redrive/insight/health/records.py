@@ -27,6 +27,8 @@ class BlockerCode(enum.StrEnum):
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
     """An unpaused schedule is overdue, or cannot enqueue its run."""
+    REPLAY_HALTED = "replay_halted"
+    """A replay has halted itself, and no other replay can send its remaining deliveries."""
     SERVICES_DIFFER = "services_differ"
     """Reported only by releases before 0.10.0, after a rollback of the declared services."""
     ROWS_REMAIN = "rows_remain"

@@ -109,6 +109,8 @@ def survey_health(
             survey.add_unsent_events()
         if sources.has_unsent_jobs:
             survey.add_unsent_jobs()
+        if sources.has_halted_replays:
+            survey.add_halted_replays()
         survey.add_remaining_rows()
         survey.add_overdue_erasures()
         survey.add_unreachable_batches()
@@ -335,6 +337,13 @@ class _Survey:
         due = duties.next_due(self._tx, self._now - OVERDUE_US, duties.Served()) if self._tenant is None else None
         if due is not None and due.at < self._now - OVERDUE_US:
             self.blockers.add(self._finder.without_workers(due.at), NONE)
+
+    def add_halted_replays(self) -> None:
+        scope = CauseScope("all") if self._tenant is None else CauseScope("tenant", self._tenant, self._tenant)
+        for replay in replays.list_self_halted(self._tx, self._now, self._tenant):
+            describe, since_at = partial(wording.halted_replay, replay, self._now), replay.decided_at or self._now
+            cause = Cause(BlockerCode.REPLAY_HALTED, INCIDENT, scope, since_at, describe, detail=replay.id)
+            self.blockers.add(cause, Count(replay.progress.remaining))
 
     def add_overdue_schedules(self) -> None:
         for cause, previous_run in find_overdue_schedules(self._tx, self._now, self._tenant):

@@ -50,6 +50,12 @@ SELECT redrive_id, state FROM {schema}.redrive
 WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
+-- name: redrive_halted
+-- Those of the newest replays that an actor has halted since a time. $1 replays to read $2 actor $3 that time
+SELECT redrive_id
+FROM (SELECT redrive_id, state, said_by, said_at FROM {schema}.redrive ORDER BY redrive DESC LIMIT $1::bigint) AS newest
+WHERE state = 'halted' AND said_by = $2::text AND said_at >= $3::bigint
+
 -- name: redrive_steppable
 -- The live replays, and those that must still take or release reservations. $1 now
 SELECT redrive_id, state FROM (

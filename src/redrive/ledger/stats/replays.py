@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind, refilled_at, token_batch_size
 from redrive.domain.release import MAX_QUEUED_S, ReplayProgress, ReplayState, releasable_count
+from redrive.domain.units import DAY
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, limit_scopes
 from redrive.ledger.tables import redrives
@@ -17,6 +19,10 @@ from redrive.ledger.tables.pools import Coverage
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
+
+NEWEST_REPLAYS: Final = 100
+"""Number of replays among which halted ones are looked for, because no index lists them."""
+_HALT_REPORTED_US: Final = 7 * DAY
 
 
 class QueuedGroup(NamedTuple):
@@ -192,4 +198,15 @@ def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
         for replay_id, state in tx.rows(sql("redrive_live"))
         if state == ReplayState.RELEASING
     ]
-    return [view for view in running if tenant is None or set(view.shown.get("tenants", ())) == {tenant}]
+    return _limited_to(tenant, running)
+
+
+def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[RedriveView]:
+    """List the replays that have recently halted themselves, and still have deliveries to send."""
+    rows = tx.rows(sql("redrive_halted"), (NEWEST_REPLAYS, SYSTEM_ACTOR, now - _HALT_REPORTED_US))
+    halted = (redrives.get_replay(tx, replay_id) for (replay_id,) in rows)
+    return _limited_to(tenant, (view for view in halted if view.progress.remaining))
+
+
+def _limited_to(tenant: str | None, views: Iterable[RedriveView]) -> list[RedriveView]:
+    return [view for view in views if tenant is None or set(view.shown.get("tenants", ())) == {tenant}]
