@@ -37,7 +37,7 @@ PROSE = (
     *("backup copies", "pause stops them"),
 )
 """Phrases that name a command, or resemble one, without suggesting that the reader paste it."""
-NOT_HINTS = ("To send a first webhook", "Authenticate every request", "redrive sweep 1111")
+NOT_HINTS = ("To start, run redrive init", "Authenticate every request", "redrive sweep 1111")
 """Parts of the CLI's and the API's introductions, and the name of a lock."""
 PLACEHOLDER = "1111"
 """Replaces the expressions in an f-string. It is valid both as text and as a number."""

@@ -38,7 +38,8 @@ QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attemp
 @app.handler("meet", policy=QUICK)
 def meet(ctx, payload):
     # One slot each: both of two jobs run at once only if each release has one of them.
-    pathlib.Path("met-" + WHO).write_text(__version__)
+    pathlib.Path("writing-" + WHO).write_text(__version__)
+    pathlib.Path("writing-" + WHO).replace("met-" + WHO)
     end = time.monotonic() + 40
     while len(list(pathlib.Path().glob("met-*"))) < 2:
         if time.monotonic() > end:

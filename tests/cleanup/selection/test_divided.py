@@ -18,7 +18,7 @@ from redrive.errors import InvalidInput
 
 pytestmark = pytest.mark.critical
 
-PAGE = (Path(__file__).resolve().parents[3] / "docs" / "sweeps" / "running.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).resolve().parents[3] / "docs" / "reference" / "sweeps.md").read_text(encoding="utf-8")
 NOTES: dict[str, Any] = {
     "table": "note",
     "tenant": "tenant_id",
@@ -158,7 +158,7 @@ def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatc
             db.execute(sa.text(statement))
     (code,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     namespace: dict[str, Any] = {}
-    exec(compile(code, "running.md", "exec"), namespace)
+    exec(compile(code, "sweeps.md", "exec"), namespace)
     with namespace["app"] as app:
         app.init()
         app.sweeps.install()
