@@ -33,7 +33,7 @@ def format_help(command: Any, ctx: Any) -> str:
     params = [param for param in command.get_params(ctx) if not param.hidden and param.name not in ("help", "help_all")]
     arguments = [param for param in params if param.param_type_name == "argument"]
     options = [param for param in params if param.param_type_name == "option"]
-    shown = options if wants_full_help(ctx) else _usual_options(ctx, options)
+    visible_options = options if wants_full_help(ctx) else _usual_options(ctx, options)
     paragraphs = (command.help or "").split("\n\n")
     examples = [text.removeprefix(_EXAMPLE) for text in paragraphs if text.startswith(_EXAMPLE)]
     summary, *details = (_wrap(text, width) for text in paragraphs if not text.startswith(_EXAMPLE))
@@ -44,10 +44,10 @@ def format_help(command: Any, ctx: Any) -> str:
         *details,
         *_sections([("Arguments", (_metavar(param), _description(param))) for param in arguments], width),
         *_sections(_subcommands(command, ctx), width),
-        *_sections([(_panel(ctx, param), (_term(param), _description(param))) for param in shown], width),
+        *_sections([(_panel(ctx, param), (_term(param), _description(param))) for param in visible_options], width),
     ]
-    if len(shown) < len(options):
-        omitted = len(options) - len(shown)
+    if len(visible_options) < len(options):
+        omitted = len(options) - len(visible_options)
         blocks.append(_wrap(f"Pass --help-all for {omitted} more options, such as --config and --output json.", width))
     return "\n\n".join(blocks)
 
