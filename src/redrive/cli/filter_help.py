@@ -38,10 +38,16 @@ def wants_full_help(ctx: Any) -> bool:
     return bool(ctx.meta.get(_SHOW_ALL))
 
 
+def help_panel(entry: Any) -> str | None:
+    """Return the title of the section that lists an option or a command. Click's own options have none."""
+    panel = getattr(entry, "rich_help_panel", None)
+    return panel if isinstance(panel, str) else None
+
+
 @contextlib.contextmanager
 def only_common_filters(ctx: Any) -> Iterator[None]:
     """Hide the other filters during the block, if the command has all the common ones."""
-    filters = [param for param in ctx.command.params if param.rich_help_panel == FILTER_PANEL and not param.hidden]
+    filters = [param for param in ctx.command.params if help_panel(param) == FILTER_PANEL and not param.hidden]
     should_hide = {param.name for param in filters} >= set(COMMON_FILTER_NAMES) and not wants_full_help(ctx)
     uncommon_filters = [param for param in filters if should_hide and param.name not in _ALWAYS_SHOWN]
     for param in uncommon_filters:

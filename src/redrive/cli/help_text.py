@@ -12,10 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from redrive.cli.command_index import MOVED, USUAL_OPTIONS
-from redrive.cli.filter_help import only_common_filters, wants_full_help
+from redrive.cli.filter_help import help_panel, only_common_filters, wants_full_help
 
 GLOBAL_PANEL: Final = "Global options"
 SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
+_HELP_FLAGS: Final = frozenset({"--help", "--help-all"})
 _EXAMPLE: Final = "Example: "
 _WIDTH_RANGE: Final = (60, 100)
 _MAX_TERM_WIDTH: Final = 24
@@ -30,7 +31,7 @@ def format_help(command: Any, ctx: Any) -> str:
     """Return the help of a command or group."""
     narrowest, widest = _WIDTH_RANGE
     width = min(max(shutil.get_terminal_size().columns, narrowest), widest) - 1
-    params = [param for param in command.get_params(ctx) if not param.hidden and param.name not in ("help", "help_all")]
+    params = [param for param in command.get_params(ctx) if not param.hidden and _HELP_FLAGS.isdisjoint(param.opts)]
     arguments = [param for param in params if param.param_type_name == "argument"]
     options = [param for param in params if param.param_type_name == "option"]
     visible_options = options if wants_full_help(ctx) else _usual_options(ctx, options)
@@ -59,8 +60,8 @@ def _usual_options(ctx: Any, options: Sequence[Any]) -> list[Any]:
         by_flag = {flag: option for option in options for flag in option.opts}
         return [by_flag[flag] for flag in flags.split()]
     with only_common_filters(ctx):
-        own = (option for option in options if not option.hidden and option.rich_help_panel != GLOBAL_PANEL)
-        return [option for option in own if option.rich_help_panel != SETTINGS_PANEL or option.name == "tenant"]
+        own = (option for option in options if not option.hidden and help_panel(option) != GLOBAL_PANEL)
+        return [option for option in own if help_panel(option) != SETTINGS_PANEL or option.name == "tenant"]
 
 
 def _subcommand_contexts(ctx: Any) -> Iterator[Any]:
@@ -83,13 +84,12 @@ def _subcommands(command: Any, ctx: Any) -> Iterator[tuple[str, _Row]]:
     for name in command.list_commands(ctx) if hasattr(command, "commands") else ():
         child = command.commands[name]
         if not child.hidden:
-            title = child.rich_help_panel if isinstance(child.rich_help_panel, str) else "Commands"
-            yield title, (name, child.help.partition("\n\n")[0])
+            yield help_panel(child) or "Commands", (name, child.help.partition("\n\n")[0])
 
 
 def _panel(ctx: Any, option: Any) -> str:
-    panel = getattr(option, "rich_help_panel", None)
-    return panel if wants_full_help(ctx) and isinstance(panel, str) else "Options"
+    panel = help_panel(option)
+    return panel if panel and wants_full_help(ctx) else "Options"
 
 
 def _term(option: Any) -> str:
@@ -130,10 +130,10 @@ def _sections(rows: Iterable[tuple[str, _Row]], width: int) -> Iterator[str]:
     for title, section in sections.items():
         lines = [f"{title}:"]
         for term, text in section:
-            if len(term) > term_width:
+            if len(term) > term_width or not text:  # an old Typer loses arguments' help under a new Click
                 lines.append(_wrap(term, width, "  "))
             lines.append(_wrap(text, width, f"  {term if len(term) <= term_width else '':{term_width}}  "))
-        yield "\n".join(lines)
+        yield "\n".join(filter(None, lines))
 
 
 def _wrap(text: str, width: int, prefix: str = "") -> str:
