@@ -1149,6 +1149,9 @@ CREATE TABLE redrive (
   CONSTRAINT redrive_state_check CHECK (state = ANY (ARRAY['freezing'::text, 'planned'::text, 'rejected'::text, 'releasing'::text, 'halted'::text, 'done'::text, 'ended'::text, 'expired'::text]))
 );
 
+CREATE INDEX redrive_halted ON redrive USING btree (said_at)
+  WHERE state = 'halted'::text;
+
 CREATE INDEX redrive_incomplete ON redrive USING btree (redrive)
   WHERE digest = ''::text;
 

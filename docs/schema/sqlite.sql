@@ -1141,6 +1141,8 @@ CREATE TABLE redrive (
   CHECK (released + skipped <= selected AND delivered + failed <= released)
 ) STRICT;
 
+CREATE INDEX redrive_halted ON redrive (said_at) WHERE state = 'halted';
+
 CREATE INDEX redrive_incomplete ON redrive (redrive) WHERE digest = '';
 
 CREATE INDEX redrive_live ON redrive (redrive) WHERE state = 'releasing' OR released > delivered + failed;

@@ -23,6 +23,7 @@ from redrive.alerts.notices import opened_notice, resolved_notice
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.recovery import steps
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
@@ -108,6 +109,17 @@ def test_replay_that_halts_itself_is_announced_once_and_resolves_when_it_is_canc
     app.releases.end(plan.id, reason="still broken")
     survey_after(app, clock, 40, 600, 40)
     assert [(later["code"], later["status"]) for later in notices[2:]] == [("replay_halted", "resolved")]
+
+
+def test_halted_replay_is_an_incident_however_many_replays_are_newer(app):
+    halted, other = (app.enqueue("job", key=key).delivery_id for key in ("halted", "other"))
+    app.run(burst=True)
+    replay = app.releases.start(app.plans.create(Selection(deliveries=(halted,)), reason="fixed").id)
+    for _ in range(101):
+        app.releases.end(app.plans.create(Selection(deliveries=(other,)), reason="fixed").id, reason="not yet")
+    app.ledger.transact_sync(lambda tx, now: steps.halt(tx, now, replay, steps.SYSTEM_ACTOR, "too many failed"))
+    (incident,) = (blocker for blocker in app.insight.health().blockers if blocker.code == "replay_halted")
+    assert replay.id in incident.command
 
 
 @sqlite_only

@@ -51,10 +51,9 @@ WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
 -- name: redrive_halted
--- Those of the newest replays that an actor has halted since a time. $1 replays to read $2 actor $3 that time
-SELECT redrive_id
-FROM (SELECT redrive_id, state, said_by, said_at FROM {schema}.redrive ORDER BY redrive DESC LIMIT $1::bigint) AS newest
-WHERE state = 'halted' AND said_by = $2::text AND said_at >= $3::bigint
+-- The replays that an actor has halted since a time. $1 actor $2 that time
+SELECT redrive_id FROM {schema}.redrive
+WHERE state = 'halted' AND said_by = $1::text AND said_at >= $2::bigint ORDER BY said_at
 
 -- name: redrive_steppable
 -- The live replays, and those that must still take or release reservations. $1 now

@@ -20,8 +20,6 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
-NEWEST_REPLAYS: Final = 100
-"""Number of replays among which halted ones are looked for, because no index lists them."""
 _HALT_REPORTED_US: Final = 7 * DAY
 
 
@@ -203,7 +201,7 @@ def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
 
 def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[RedriveView]:
     """List the replays that have recently halted themselves, and still have deliveries to send."""
-    rows = tx.rows(sql("redrive_halted"), (NEWEST_REPLAYS, SYSTEM_ACTOR, now - _HALT_REPORTED_US))
+    rows = tx.rows(sql("redrive_halted"), (SYSTEM_ACTOR, now - _HALT_REPORTED_US))
     halted = (redrives.get_replay(tx, replay_id) for (replay_id,) in rows)
     return _limited_to(tenant, (view for view in halted if view.progress.remaining))
 

@@ -6,7 +6,6 @@ from typing import Final, NamedTuple
 
 from redrive.domain.units import DAY
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replays import NEWEST_REPLAYS
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tables.subscriptions import Subscriptions
@@ -54,7 +53,7 @@ class UnsentSources(NamedTuple):
 
 def find_sources(tx: Tx, now: int) -> UnsentSources:
     """Return which sources are worth examining, with one statement."""
-    return UnsentSources(*map(bool, tx.rows(sql("unsent_possible"), (now - _REPORTED_US, NEWEST_REPLAYS))[0]))
+    return UnsentSources(*map(bool, tx.rows(sql("unsent_possible"), (now - _REPORTED_US,))[0]))
 
 
 def list_unsent(tx: Tx, now: int, tenant: str | None) -> list[UnsentEvents]:
