@@ -29,7 +29,7 @@ HEADLINES = (
 )
 """The rates that the README repeats. Each compares its first row with the fastest peer in any of its rows."""
 OMITTED_ROWS = {
-    "saas": ("job_bytes", "leftover", "webhook_bytes", "limit_pages"),  # covered by the sizing page and by `fleet`
+    "saas": ("job_bytes", "leftover", "webhook_bytes", "limit_pages"),  # covered by the cost tables and by `fleet`
     "peers": ("dramatiq_2ms", "prefetch_2ms"),  # covered by `saas`
     "sweeps": ("ownership", "cascades"),  # compared with an earlier release
 }

@@ -1,4 +1,4 @@
-"""Derives the tables of docs/operate/sizing.md from the results of the production traffic scenario."""
+"""Derives the manual's cost and sizing tables from the results of the production traffic scenario."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The CPU, WAL and disk that each delivery costs, for docs/operate/sizing.md."""
+"""The CPU, WAL and disk that each delivery costs."""
 
 from __future__ import annotations
 

@@ -50,9 +50,9 @@ def test_example_stops_cleanly_as_soon_as_it_prints_the_link(example, tmp_path):
 
 def test_guide_mounts_the_portal_and_creates_and_revokes_a_link(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    blocks = [*examples("webhooks/customers"), *examples("reference/webhooks")]
     mount, create_link, revoke = (
-        next(code for code in examples("webhooks/customers") if call in code)
-        for call in ("Starlette(", ".portal_link(", ".revoke_sessions(")
+        next(code for code in blocks if call in code) for call in ("Starlette(", ".portal_link(", ".revoke_sessions(")
     )
     with Redrive(secret_keys=["any text of 32 characters or more"]) as app:
         app.init()

@@ -32,7 +32,7 @@ def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
 def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     manual = MANUAL.read_text()
     assert ok("simulate", "outage", "--fleet", "warm").out in manual
-    Path("mine.toml").write_text(manual.split("```toml")[1].split("```")[0])
+    Path("mine.toml").write_text(section("reference/tuning.md", "Scenario files").split("```toml")[1].split("```")[0])
     fields = ok("simulate", "mine.toml", "-o", "json").json["results"][0]
     reference = section("reference/tuning.md", "Simulation results")
     assert [field for field in fields if f"`{field}`" not in reference] == []
