@@ -53,7 +53,7 @@ class OccurrenceView(Record):
     """``run``, ``requested``, ``superseded``, ``outside_window``, ``overlap_skipped``, ``paused`` or ``edited``."""
     decided_at: int
     actor: str | None
-    """The user who requested the run, or None if it was not requested manually."""
+    """The user who requested a manual run, or None. For a tenant's schedule, only the audit log has the user."""
     delivery: str | None
     disposition: str | None
     """The delivery's state. Like ``delivery``, it is None if there was no run or ledger retention deleted it."""
