@@ -147,6 +147,16 @@ def test_service_is_told_once_about_each_death_of_its_own_jobs(saas):
     assert [request["type"] for request in requests(saas, "/quiet")] == ["quiet.job"]
 
 
+def test_worker_without_the_services_table_announces_deaths(saas):
+    declare(saas, jobs={"job_types": ["jobs.**", DEAD], "max_attempts": 1})
+    saas.app._services = None  # as under app.run(), which does not read redrive.toml
+    saas.hooks.answers["/jobs"] = 500
+    (job,) = saas.publish("jobs.import").deliveries
+    for _ in range(2):
+        saas.work(after=1)
+    assert [request["data"]["id"] for request in requests(saas) if request["type"] == DEAD] == [job]
+
+
 def test_death_has_the_stored_message_and_tells_an_unknown_outcome_apart(saas):
     def respond(received, number):
         request = json.loads(received.body)

@@ -45,7 +45,6 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
 
         app.schedule("nightly", cron="@daily")(lambda context, job: None)
         app.enqueue("job", key=1)
-        app._services = {}
 
         async def main() -> None:
             async with running_worker(app):

@@ -173,14 +173,15 @@ def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | Alert
 
 
 def _service_duties(app: Application) -> Iterator[Duty]:
-    if app._services is not None:
-        maintain = partial(_maintain_services, app, DeclaredServices(app.ledger, app._services, app.address_policy))
+    if not app.is_sandboxed:
+        services = None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
+        maintain = partial(_maintain_services, app, services)
         yield FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(maintain, reuse=True))
 
 
-def _maintain_services(app: Application, services: DeclaredServices, stop: threading.Event) -> bool:
-    """Keep the application's services in effect, and tell them about their dead jobs."""
-    for change in services.apply(is_worker=True):
+def _maintain_services(app: Application, services: DeclaredServices | None, stop: threading.Event) -> bool:
+    """Keep this worker's services in effect, if it declares any, and tell every service about its dead jobs."""
+    for change in services.apply(is_worker=True) if services else ():
         _log.warning("applied the configuration of service %s", change)  # info is hidden by default
     return announce_deaths(app.ledger, app.publish_system_event, stop)
 

@@ -82,6 +82,8 @@ def update_subscribers(tx: Tx, now: int) -> None:
 
 def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: threading.Event) -> bool:
     """Publish an event for each new dead letter of a subscribing service. Return whether there were any."""
+    if not ledger.peek_sync(lambda tx: _read_times(tx, _SUBSCRIBED_AT)):
+        return False
     started_at, starts = ledger.read_sync(lambda tx: (ledger_now(tx, ledger.estimate()), _read_starts(tx)))
     has_published = False
     for destination, since_at in starts.items():
@@ -90,9 +92,8 @@ def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: thread
                 return has_published
             publish(JOB_DEAD, death.payload(), death.event_key, death.tenant, destination)
             has_published = True
-    if starts:
-        rows = [(_ANNOUNCED_UNTIL + destination, started_at) for destination in starts]
-        ledger.transact_sync(lambda tx, now: tx.many(sql("maintenance_set"), rows))
+    rows = [(_ANNOUNCED_UNTIL + destination, started_at) for destination in starts]
+    ledger.transact_sync(lambda tx, now: tx.many(sql("maintenance_set"), rows))
     return has_published
 
 
