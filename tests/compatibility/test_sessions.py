@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 from tests.compatibility import transcript
 from tests.compatibility.expectations import ON_PURPOSE, SOURCE
 
 pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.parent.name for path in HERE.glob("*/session.txt"))
+RELEASES = sorted((path.parent.name for path in HERE.glob("*/session.txt")), key=Version)
 RETENTION_RAN = "`redrive status -o json`: retention.ran_at was None, and is "
 """A difference, with a varying time, because burst workers now run retention."""
 
