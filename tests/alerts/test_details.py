@@ -91,24 +91,72 @@ def test_link_survives_signing_in_and_recovers_only_the_reported_dead_letters(ap
     assert [replay.selected for replay in app.plans.list()] == [1]
 
 
-def test_replay_that_halts_itself_is_announced_once_and_resolves_when_it_is_cancelled(app, clock, notices):
-    for key in range(30):
-        app.enqueue("job", key=key, tenant="acme")
-    app.run(burst=True)
-    survey_after(app, clock, 40, 40)
-    plan = app.plans.create(Selection(DeadLetterFilter(handler="job")), reason="fixed", pacing=Pacing(canary=5))
-    app.releases.start(plan.id)
+def finish_replays(app, clock):
     while app.releases.list_running():
         clock.advance(1)
         app.run(burst=True)
+
+
+def halt_a_replay(app, clock, handler):
+    """Replay a sequence of 12 jobs that still fail, and return the plan once its halt has been announced."""
+    for number in range(12):
+        app.enqueue(handler, number, tenant="acme", sequence="order:1")
+    app.run(burst=True)
+    survey_after(app, clock, 40, 40)
+    plan = app.plans.create(Selection(DeadLetterFilter(handler=handler)), reason="fixed", pacing=Pacing(canary=5))
+    app.releases.start(plan.id)
+    finish_replays(app, clock)
     survey_after(app, clock, 40, 40, 600)
+    return plan
+
+
+def halt_statuses(notices):
+    return [notice["status"] for notice in notices if notice["code"] == "replay_halted"]
+
+
+def test_replay_that_halts_itself_is_announced_once_and_resolves_when_its_failures_are_settled(app, clock, notices):
+    plan = halt_a_replay(app, clock, "job")
     _, notice = notices
     assert (notice["code"], notice["url"]) == ("replay_halted", f"{ORIGIN}/redrives/{plan.id}")
     assert plan.id in open_signed_out(app, notice["url"])[1]
 
     app.releases.end(plan.id, reason="still broken")
     survey_after(app, clock, 40, 600, 40)
-    assert [(later["code"], later["status"]) for later in notices[2:]] == [("replay_halted", "resolved")]
+    assert halt_statuses(notices) == ["opened"]
+    app.dead_letters.acknowledge(Selection(DeadLetterFilter(handler="job")), reason="known")
+    survey_after(app, clock, 40, 600, 40)
+    assert halt_statuses(notices) == ["opened", "resolved"]
+
+
+@pytest.mark.parametrize("wrong_fixes", [0, 1])
+def test_commands_of_a_halted_replay_finish_its_sequence_in_order(app, clock, notices, wrong_fixes):
+    is_fixed, finished = False, []
+
+    @app.handler("step", idempotent=True)
+    def step(context, number):
+        if not is_fixed:
+            raise Permanent(MESSAGE)
+        finished.append(number)
+
+    def follow_command():
+        (command,) = (blocker.command for blocker in app.insight.health().blockers if blocker.code == "replay_halted")
+        match command.split()[1:4]:
+            case ["recover", "--redrive", replay_id]:
+                plan = app.plans.create(Selection(DeadLetterFilter(redrive=replay_id)), reason="fixed")
+                app.releases.start(plan.id, attended=True)
+            case ["resume", replay_id, _]:
+                app.releases.resume(replay_id, reason="fixed", attended=True)
+        finish_replays(app, clock)
+
+    halt_a_replay(app, clock, "step")
+    for _ in range(wrong_fixes):
+        follow_command()
+    is_fixed = True
+    follow_command()
+    follow_command()
+    assert finished == list(range(12))
+    survey_after(app, clock, 40, 600, 40)
+    assert halt_statuses(notices) == ["opened", "resolved"]
 
 
 def test_halted_replay_is_an_incident_however_many_replays_are_newer(app):

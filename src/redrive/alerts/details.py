@@ -58,7 +58,7 @@ def _find_page(blocker: Mapping[str, Any]) -> tuple[str, Mapping[str, str | None
     if code == BlockerCode.SCHEDULE_STUCK:
         return "/schedules", {"tenant": tenant}
     if code == BlockerCode.REPLAY_HALTED:
-        return f"/redrives/{command.split()[2]}", {}
+        return "/redrives/" + next(word for word in command.split() if word.startswith("rdr_")), {}
     if scope == "policy":
         words = command.split()
         return f"/sweeps/{words[-1]}" if words[-2:-1] == ["show"] else "/sweeps", {}

@@ -79,7 +79,9 @@ def opened_notice(
         since_at=format_iso(min(blocker.since_at for blocker in blockers)),
         remedy=hints.apply(first.remedy) + (f" ({hints.password_note})" if hints.password_note else ""),
         command=hints.apply(first.command or "redrive status"),
-        blockers=[{**entry, "command": entry["command"] and hints.apply(entry["command"])} for entry in entries],
+        blockers=[
+            entry | {key: hints.apply(entry[key]) for key in ("remedy", "command") if entry[key]} for entry in entries
+        ],
         muted_until=None,
     )
 

@@ -168,6 +168,8 @@ def resume(
 ) -> int | None:
     """Resume a halted replay.
 
+    It skips the deliveries that failed again. To keep their order, recover those first, with recover --redrive ID.
+
     Example: redrive replay resume rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'receiver fixed'
     """
     check_reason(reason)
@@ -176,6 +178,8 @@ def resume(
         redrive, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
     )
     print_replay_change(session, view)
+    if view.failed and session.out.is_table:
+        session.out.note(f"it skips the {view.failed:,} that failed again; see: redrive replay report {view.id}")
     return 0
 
 

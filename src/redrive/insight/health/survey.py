@@ -39,6 +39,7 @@ from redrive.insight.health.causes import (
     sole_tenant,
 )
 from redrive.insight.health.dead_work import add_dead_letters, find_unacknowledged
+from redrive.insight.health.halted_replays import find_halted_replays
 from redrive.insight.health.overdue_schedules import find_overdue_schedules
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
@@ -339,11 +340,8 @@ class _Survey:
             self.blockers.add(self._finder.without_workers(due.at), NONE)
 
     def add_halted_replays(self) -> None:
-        scope = CauseScope("all") if self._tenant is None else CauseScope("tenant", self._tenant, self._tenant)
-        for replay in replays.list_self_halted(self._tx, self._now, self._tenant):
-            describe, since_at = partial(wording.halted_replay, replay, self._now), replay.decided_at or self._now
-            cause = Cause(BlockerCode.REPLAY_HALTED, INCIDENT, scope, since_at, describe, detail=replay.id)
-            self.blockers.add(cause, Count(replay.progress.remaining))
+        for cause, unsent_count, example in find_halted_replays(self._tx, self._now, self._tenant):
+            self.blockers.add(cause, unsent_count, example)
 
     def add_overdue_schedules(self) -> None:
         for cause, previous_run in find_overdue_schedules(self._tx, self._now, self._tenant):

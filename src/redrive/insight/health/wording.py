@@ -226,15 +226,6 @@ def awaits_replay(subject: str, replay: RedriveView, option: RecoveryOption = Re
     return Wording(summary, "a running worker will continue the sequence")
 
 
-def halted_replay(replay: RedriveView, now: int) -> Wording:
-    summary = f"replay {replay.id} has halted, because {replay.decided_why}"
-    cancel = f"redrive cancel {replay.id} --reason failed"
-    if not replay.may_resume(now):
-        return Wording(summary, "its approval has expired, so cancel it and recover again", cancel)
-    remedy = f"cancel it to release its dead letters ({cancel}), or fix the cause and resume it"
-    return Wording(summary, remedy, f"redrive resume {replay.id} --reason fixed")
-
-
 def not_consumed(stall: QueueStall) -> Wording:
     state, remedy = {
         StallReason.PAUSED: ("is paused", "resume the queue in BullMQ"),

@@ -396,6 +396,17 @@ GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 -- The delivery of the first item that failed again. $1 redrive
 SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' ORDER BY dead_letter LIMIT 1
 
+-- name: redrive_still_dead
+-- An item that failed again and is still a dead letter, with the replay in which it failed last. $1 redrive
+-- SQLite uses the partial index only if its condition is repeated.
+SELECT i.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq), l.handler,
+       (SELECT r.redrive_id FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
+        WHERE g.seq = i.seq AND g.generation = l.generation)
+FROM {schema}.redrive_item i
+JOIN {schema}.dead_letter l ON l.dead_letter = (SELECT max(n.dead_letter + 0) FROM {schema}.dead_letter n WHERE n.seq = i.seq)
+WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped') AND i.state = 'failed' AND l.state = 'open'
+ORDER BY i.why, i.at, i.dead_letter LIMIT 1
+
 -- name: redrive_errors
 -- The last exception, within this replay, of each item that failed again. An imported message fails again as a new
 -- delivery, whose failure has fence 0. $1 redrive $2 limit

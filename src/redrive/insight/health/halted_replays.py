@@ -1,0 +1,65 @@
+"""The incident that a replay has halted itself.
+
+Resuming skips the deliveries that failed again, and lets the rest of their sequences pass them. The incident's command
+therefore recovers those first. One of them is its example, which keeps its alert open until that delivery is settled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import NamedTuple
+
+from redrive.domain.identity import to_text
+from redrive.domain.recovery import RecoveryOption
+from redrive.insight.health.causes import INCIDENT, Cause, CauseScope
+from redrive.insight.health.records import BlockerCode
+from redrive.insight.health.wording import Wording
+from redrive.ledger.queries.ambiguity import find_recovery_options
+from redrive.ledger.records import Count
+from redrive.ledger.statements import sql
+from redrive.ledger.stats.replays import list_self_halted
+from redrive.ledger.tables.redrives import RedriveView, build_failed_command, get_replay
+from redrive.ledger.tx import Tx
+
+
+class _RepeatedFailure(NamedTuple):
+    """A delivery that failed in the replay, and is still a dead letter."""
+
+    delivery: str
+    handler: str
+    command: str | None
+    """Recovers this delivery and those that failed with it."""
+
+
+def find_halted_replays(tx: Tx, now: int, tenant: str | None) -> Iterator[tuple[Cause, Count, str | None]]:
+    """Yield a cause for each replay of one tenant or of all, with its unsent deliveries and an example."""
+    scope = CauseScope("all") if tenant is None else CauseScope("tenant", tenant, tenant)
+    for replay in list_self_halted(tx, now, tenant):
+        failure = _find_repeated_failure(tx, replay)
+        describe = partial(_describe, replay, failure, now)
+        cause = Cause(BlockerCode.REPLAY_HALTED, INCIDENT, scope, replay.decided_at or now, describe, detail=replay.id)
+        yield cause, Count(replay.progress.remaining), failure.delivery if failure else None
+
+
+def _find_repeated_failure(tx: Tx, replay: RedriveView) -> _RepeatedFailure | None:
+    if not (rows := tx.rows(sql("redrive_still_dead"), (replay.number,))):
+        return None
+    ((seq, raw_id, handler, last_replay_id),) = rows
+    option = find_recovery_options(tx, [seq]).get(seq, RecoveryOption.NONE)
+    command = build_failed_command(get_replay(tx, last_replay_id), option) if last_replay_id else None
+    return _RepeatedFailure(to_text("dlv", bytes(raw_id)), handler, command)
+
+
+def _describe(replay: RedriveView, failure: _RepeatedFailure | None, now: int) -> Wording:
+    example = f"; the failures include handler {failure.handler}" if failure else ""
+    summary = f"replay {replay.id} has halted, because {replay.decided_why}{example}"
+    cancel, resume = f"redrive cancel {replay.id} --reason failed", f"redrive resume {replay.id} --reason fixed"
+    if not replay.may_resume(now):
+        return Wording(summary, "its approval has expired, so cancel it and recover again", cancel)
+    if failure and failure.command:
+        is_in_doubt = RecoveryOption.in_command(failure.command) is RecoveryOption.ALLOW_IN_DOUBT
+        check = ", check that a second run is safe" if is_in_doubt else ""
+        remedy = f"before you resume it ({resume}), fix the cause{check} and recover the deliveries that failed again"
+        return Wording(summary, remedy, failure.command)
+    return Wording(summary, f"cancel it to release its dead letters ({cancel}), or fix the cause and resume it", resume)
