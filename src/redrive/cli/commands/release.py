@@ -179,7 +179,9 @@ def resume(
     )
     print_replay_change(session, view)
     if view.failed and session.out.is_table:
-        session.out.note(f"it skips the {view.failed:,} that failed again; see: redrive replay report {view.id}")
+        session.out.note(
+            f"it skips the deliveries that failed again; list any that remain: redrive dead list --redrive {view.id}"
+        )
     return 0
 
 

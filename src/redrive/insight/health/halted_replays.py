@@ -60,6 +60,6 @@ def _describe(replay: RedriveView, failure: _RepeatedFailure | None, now: int) -
     if failure and failure.command:
         is_in_doubt = RecoveryOption.in_command(failure.command) is RecoveryOption.ALLOW_IN_DOUBT
         check = ", check that a second run is safe" if is_in_doubt else ""
-        remedy = f"before you resume it ({resume}), fix the cause{check} and recover the deliveries that failed again"
+        remedy = f"fix the cause{check} and recover the deliveries that failed again, before you resume the replay"
         return Wording(summary, remedy, failure.command)
     return Wording(summary, f"cancel it to release its dead letters ({cancel}), or fix the cause and resume it", resume)
