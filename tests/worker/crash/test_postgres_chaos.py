@@ -63,17 +63,21 @@ def wait_for_progress(rig: Rig, attempts: int = 60) -> None:
     )
 
 
-@contextlib.contextmanager
-def under_load(rig: Rig, workers: list[Process]) -> Iterator[None]:
-    """Work is handed over all the time. When the faults in the body are over, everything ends, and is sound."""
-    producer = rig.start("stream")
-    # A worker that cannot open the ledger exits, so the faults must not begin while one is starting.
+def wait_until_started(rig: Rig, workers: list[Process]) -> None:
+    """A worker that cannot open the ledger exits, so faults must not begin while one is starting."""
     until(
-        lambda: len(rig.rows("SELECT 1 FROM worker")) >= len(workers),
+        lambda: {row["pid"] for row in rig.rows("SELECT pid FROM worker")} >= {worker.pid for worker in workers},
         TIMEOUT_S,
         description="every worker starts",
         every_s=0.05,
     )
+
+
+@contextlib.contextmanager
+def under_load(rig: Rig, workers: list[Process]) -> Iterator[None]:
+    """Work is handed over all the time. When the faults in the body are over, everything ends, and is sound."""
+    producer = rig.start("stream")
+    wait_until_started(rig, workers)
     wait_for_progress(rig)
     yield
     (rig.folder / STOP_FILE).touch()
@@ -334,6 +338,7 @@ def test_deliveries_complete_despite_worker_kills_behind_a_transaction_pooler(
         workers[0].signal(signal.SIGKILL)
         workers[0].wait()
         workers[0] = rig.start("serve")
+        wait_until_started(rig, workers)
         for _ in range(4):
             server.kill_sessions()
             wait_for_progress(rig, 20)
