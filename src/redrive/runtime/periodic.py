@@ -85,7 +85,7 @@ class DutyHost:
 
 def create_duties(app: Application, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
-    candidates = (*_job_duties(app, host), *_service_duties(app), *_ledger_duties(app, host))
+    candidates = (*_job_duties(app, host), *_ledger_duties(app, host))
     duties = [duty for duty in candidates if duty.kind.roles & host.roles]
     return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
 
@@ -108,6 +108,7 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
             DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once, reuse=True)
         ),
         _Endpoints(app),
+        _service_duty(app),
         _Erasures(app),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_deliveries, app))),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
@@ -172,11 +173,9 @@ def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | Alert
     return replace(target, proxy=app.signing.proxy)
 
 
-def _service_duties(app: Application) -> Iterator[Duty]:
-    if not app.is_sandboxed:
-        services = None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
-        maintain = partial(_maintain_services, app, services)
-        yield FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(maintain, reuse=True))
+def _service_duty(app: Application) -> Duty:
+    services = None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
+    return FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(partial(_maintain_services, app, services), reuse=True))
 
 
 def _maintain_services(app: Application, services: DeclaredServices | None, stop: threading.Event) -> bool:
