@@ -70,7 +70,7 @@ class Unique(enum.Enum):
 UNIQUE: Final = Unique.UNIQUE
 """Pass as ``key`` or ``event_id`` to skip deduplication and use a random ID.
 
-Enqueuing the same job twice with ``UNIQUE`` creates two deliveries, which is why it is not the default.
+Enqueuing the same job twice with ``UNIQUE`` creates two deliveries.
 """
 
 

@@ -98,8 +98,9 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
 def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
     """Encrypt all stored secrets with the first key in secret_keys.
 
-    First give every process the new key, followed by the old one. When this command succeeds, remove the old key. It is
-    safe to run while workers are sending, and to repeat. Exits with 1 if no configured key can decrypt some secrets.
+    First append the new key in every process. When all have it, move it to the front and run this command. After it
+    succeeds, remove the old key. It is safe to run while workers are sending, and to repeat. Exits with 1 if no
+    configured key can decrypt some secrets.
 
     Example: redrive ledger rekey --reason "yearly rotation"
     """
