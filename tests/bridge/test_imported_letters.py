@@ -244,3 +244,23 @@ def test_replay_count_of_an_imported_message_is_kept_as_long_as_its_idempotency_
     harness.pass_time(61 * DAY)
     purge(harness.ledger, rules)
     assert harness.ask("SELECT replays FROM @foreign_letter") == [(1,)]
+
+
+@pytest.mark.slow
+def test_messages_that_halted_a_replay_are_still_an_incident_after_it_resumes(imports: Imports) -> None:
+    def incidents() -> dict[str, str | None]:
+        blockers = imports.app.insight.health().blockers
+        return {blocker.code: blocker.command for blocker in blockers if blocker.severity == "incident"}
+
+    imports.store(*map(message, range(3)))
+    replay = imports.start()
+    imports.advance(replay)
+    imports.store(message(0), message(1))
+    assert imports.advance(replay).state == "halted"
+    assert incidents()["replay_halted"].split()[1:3] == ["resume", replay]
+
+    imports.app.releases.resume(replay, reason="fixed", attended=True)
+    assert imports.advance(replay).released == 3
+    assert "replay_halted" not in incidents()
+    assert "dead_letters" in incidents()
+    assert imports.app.plans.preview(ORDERS).returning == 2
