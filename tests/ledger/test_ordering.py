@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -235,6 +236,29 @@ def test_verify_reports_a_stuck_key_an_overlap_and_a_reordering(rig: Rig) -> Non
     rig.harness.change("DELETE FROM @order_queue")
     assert "queue" in rules()
     rig.is_damaged = True
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.parametrize("rig", ["postgres"], indirect=True)
+@pytest.mark.parametrize("option", ["lock", "sequence"])
+@pytest.mark.parametrize(("claim_us", "is_reported"), [(50_000, False), (2 * SECOND, True)])
+def test_verify_allows_for_a_claim_that_began_before_the_whole_previous_attempt(
+    rig: Rig, option: str, claim_us: int, is_reported: bool
+) -> None:
+    """A claim records the time at which it began, and can then lease a job whose turn has come since."""
+    rig.harness.pass_time(MINUTE)
+    due_at = datetime.fromtimestamp((rig.harness.now - MINUTE) / SECOND, UTC)
+    rig.app.enqueue_many([JobSpec("job", name, name, at=due_at, **{option: 1}) for name in "ab"])
+    rig.harness.pass_time(claim_us)
+    assert rig.run() == ["a"]
+    rig.advance()
+    rig.harness.pass_time(-claim_us)
+    (lease,) = rig.harness.reserve(1, routes=ROUTES)
+    rig.harness.pass_time(claim_us + 1000)
+    rig.harness.end(lease, OK)
+    assert ("overlap" in {problem.rule for problem in rig.app.operations.verify().problems}) == is_reported
+    rig.is_damaged = is_reported
 
 
 @pytest.mark.slow

@@ -96,12 +96,23 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
         # Times from before a clock repair cannot be compared with later ones.
         repaired_until = max((old_time for old_time, _ in times.repairs), default=-1)
         history = sorted(attempt for attempt in attempts[key_id] if attempt.started_at > repaired_until)
-        violations += _check_overlap(by_seq, history, 0 if is_sqlite else _CLAIM_US)
+        if not is_sqlite:
+            history = sorted(_correct_starts(history))
+        violations += _check_overlap(by_seq, history)
         if is_sequence(key_id):
             violations += _check_retries(by_seq, history)
             violations += _check_replays(by_seq, history)
             violations += _check_accepted_order(by_seq, history, has_one_writer=is_sqlite)
     return last, violations
+
+
+def _correct_starts(history: Sequence[_KeyAttempt]) -> Iterator[_KeyAttempt]:
+    """Move each start that a slow claim can explain to the end of the previous attempt, in the order of outcomes."""
+    free_at = 0
+    for attempt in sorted(history, key=lambda attempt: attempt.ended_at):
+        is_explained = attempt.started_at < free_at <= attempt.started_at + _CLAIM_US
+        yield attempt._replace(started_at=free_at) if is_explained else attempt
+        free_at = attempt.ended_at
 
 
 def _check_turn(members: Sequence[_Member]) -> Iterator[OrderViolation]:
@@ -118,18 +129,12 @@ def _check_turn(members: Sequence[_Member]) -> Iterator[OrderViolation]:
             yield member.violation("queue", "the delivery has finished, but is still in the queue")
 
 
-def _check_overlap(
-    members: Mapping[int, _Member], history: Sequence[_KeyAttempt], slack_us: int
-) -> Iterator[OrderViolation]:
+def _check_overlap(members: Mapping[int, _Member], history: Sequence[_KeyAttempt]) -> Iterator[OrderViolation]:
     """Check that each attempt started after the previous one was recorded."""
     previous: _KeyAttempt | None = None
     for attempt in history:
-        if previous is not None and previous.seq != attempt.seq:
-            margin_us = 0 if attempt.ended_at <= previous.ended_at else slack_us
-            if attempt.started_at + margin_us < previous.ended_at:
-                yield members[attempt.seq].violation(
-                    "overlap", f"it ran at the same time as {members[previous.seq].id}"
-                )
+        if previous is not None and previous.seq != attempt.seq and attempt.started_at < previous.ended_at:
+            yield members[attempt.seq].violation("overlap", f"it ran at the same time as {members[previous.seq].id}")
         if previous is None or attempt.ended_at > previous.ended_at:
             previous = attempt
 
