@@ -208,13 +208,13 @@ def test_payload_version_list_shows_when_an_old_decoder_can_be_removed(url: str)
         oldest = min(item.oldest_at or 0 for item in first.items)
         assert oldest == execute(url, "SELECT min(first_queued_at) FROM {s}delivery")[0][0]
         old = register_worker(app, ("job", 1))
-        execute(url, "UPDATE {s}worker SET version = '0.0.9'")
+        execute(url, "UPDATE {s}worker SET version = '0.9.0'")
         register_worker(app, ("job", 1), ("job", 2))
         assert claim_count(app, old, [("job", 1)], 1) == 1
         held = "SELECT min(seq) FROM {s}delivery_state WHERE disposition = 0"
         execute(url, f"UPDATE {{s}}delivery_state SET hold = 1 WHERE seq = ({held})")
         envelopes = app.operations.envelopes().items
-        assert [item.worker_versions for item in envelopes] == [("0.0.9", __version__)] * 2 + [(__version__,)]
+        assert [item.worker_versions for item in envelopes] == [("0.9.0", __version__)] * 2 + [(__version__,)]
         counts = envelope_counts(app)
         assert counts["job", 2, short_policy] == (1, 0, 0, 1)
         assert [

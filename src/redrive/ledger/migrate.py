@@ -209,6 +209,11 @@ def is_older(version: str, release: str) -> bool:
     return version_key is None or release_key is None or version_key < release_key
 
 
+def sort_versions(versions: Iterable[str]) -> list[str]:
+    """Sort versions of redrive, oldest first. Unparsable versions come first."""
+    return sorted(versions, key=lambda version: (_version_key(version) or (), version))
+
+
 def _version_key(version: str) -> tuple[tuple[int, ...], int, int] | None:
     match = _RELEASE.fullmatch(version.strip().lower())
     if match is None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from redrive.domain.identity import compute_route_id
 from redrive.domain.ports import LIVE_US
+from redrive.ledger.migrate import sort_versions
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import duties, startable, throttled
@@ -256,7 +257,7 @@ def _envelope_view(
 
 def _worker_summary(versions: Iterable[str]) -> tuple[int, tuple[str, ...]]:
     version_list = list(versions)
-    return len(version_list), tuple(sorted(set(version_list)))
+    return len(version_list), tuple(sort_versions(set(version_list)))
 
 
 def _parse_routes(text: str) -> tuple[Route, ...]:
