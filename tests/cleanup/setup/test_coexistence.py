@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -87,6 +88,31 @@ def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: 
             hold.result()
         app.sweeps.run("notes")
         app.run(burst=True)
+    assert shop.notes() == {note}
+
+
+@pytest.mark.promise("sweep-gives-way")
+@pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.full_except("archive")
+@pytest.mark.parametrize("options", [{}, {"archive": "30d"}], ids=["delete", "archive"])
+def test_worker_that_freezes_in_a_batch_loses_its_locks(shop: Shop, options: dict[str, str]) -> None:
+    (note,) = shop.add("acme", 200)
+    updated = []
+
+    def freeze(_db, _cursor, statement, *_) -> None:
+        """Keep the batch idle, with the row locked, until the application has renewed that row."""
+        if re.search(r"DELETE FROM \S*note\b", statement) and not updated:
+            with shop.engine.begin() as application:
+                application.execute(sa.text(f"SET LOCAL lock_timeout = '{DEADLINE_S}s'"))
+                updated.append(application.execute(sa.update(shop.note).values(created_at=sa.func.now())).rowcount)
+
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, **options}}) as app:
+        app.sweeps.install()
+        app.sweeps.run("notes")
+        sa.event.listen(app.cleanup_policies.target("notes")._engine, "after_cursor_execute", freeze)
+        app.run(burst=True)
+    assert updated == [1]
     assert shop.notes() == {note}
 
 
