@@ -24,7 +24,8 @@ class LeaseClock:
     """The time of leases and ledgers in this process. Pass it to each application as ``clock``.
 
     It runs at real speed, but stands still while any worker's heartbeat is late. A stalled machine therefore expires
-    no lease, however short. A heartbeat that fails or omits a lease still counts as on time, so that lease does expire.
+    no lease, however short. It does not wait for a heartbeat that fails, omits a lease or has too long an interval, so
+    those leases do expire.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -36,7 +37,9 @@ class LeaseClock:
         start, run_once, stop = Heartbeat.start, Heartbeat.run_once, Heartbeat.stop
 
         def track(heartbeat: Heartbeat) -> None:
-            self._limits[heartbeat] = self.seconds() + _MAX_LEAD * heartbeat._lease_s
+            lead_s = _MAX_LEAD * heartbeat._lease_s
+            if heartbeat._interval_s < lead_s:
+                self._limits[heartbeat] = self.seconds() + lead_s
             start(heartbeat)
 
         def beat(heartbeat: Heartbeat) -> None:
