@@ -18,14 +18,12 @@ from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, DutyKind
+from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, EARLIER_ALERT_SURVEY, DutyKind
 from redrive.ledger.tx import Tx
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
-_EARLIER_TURN: Final = "alerts"
-"""The turn of releases up to 0.9.0. Each survey postpones it, so that two sets of rules never alternate."""
 _EARLIER_WAIT_US: Final = 60 * SECOND
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
@@ -84,7 +82,7 @@ class AlertDuty(Duty):
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
         turns = [
             (ALERT_SURVEY, now + rest_us - _TAKEOVER_S * SECOND),
-            (_EARLIER_TURN, now + rest_us + _EARLIER_WAIT_US),
+            (EARLIER_ALERT_SURVEY, now + rest_us + _EARLIER_WAIT_US),
         ]
         self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
 

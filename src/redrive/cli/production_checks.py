@@ -14,7 +14,7 @@ from redrive.domain.units import MINUTE
 from redrive.ledger.checks import CheckResult, ok, warning
 from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_SURVEY
+from redrive.ledger.stats.duties import ALERT_SURVEY, EARLIER_ALERT_SURVEY
 from redrive.ledger.tables.retention import RetentionRules
 
 CHECKLIST: Final = "docs/operate/production.md"
@@ -67,8 +67,8 @@ def _check_tenant_limit(session: CliSession) -> CheckResult:
 
 def _check_alerts(session: CliSession) -> CheckResult:
     """Judge by the workers' surveys, because this process may have other settings than the workers."""
-    app = session.app()
-    surveys = app.ledger.read_sync(lambda tx: tx.rows(sql("maintenance_ran"), (ALERT_SURVEY,)))
+    app, ran = session.app(), sql("maintenance_ran")
+    surveys = app.ledger.read_sync(lambda tx: tx.rows(ran, (ALERT_SURVEY,)) or tx.rows(ran, (EARLIER_ALERT_SURVEY,)))
     if any(at > app.ledger.estimate() - MINUTE for (at,) in surveys):
         return ok("alerts", "a worker is looking for incidents")
     advice = "set alerts, restart the workers" if app.alerts is None else "start a worker with this setting"

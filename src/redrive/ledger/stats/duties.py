@@ -21,6 +21,8 @@ from redrive.ledger.tx import Tx
 
 ALERT_SURVEY: Final = "alert survey"
 """The turn of the worker that surveys the ledger for alerts."""
+EARLIER_ALERT_SURVEY: Final = "alerts"
+"""That turn in releases up to 0.9.0. Each survey postpones it, so that two sets of rules never alternate."""
 ALERT_REVIEW: Final = "alert review"
 """The ``maintenance`` row whose time is when an alert may next open, resolve or be sent again."""
 _ALERT_REVIEW_EXPIRY_US: Final = 600_000_000
