@@ -221,7 +221,8 @@ class AddressPolicy:
         ``localhost`` (RFC 6761). Host names are checked when connecting.
         """
         if target.scheme != "https" and not self.allow_http:
-            raise _forbidden_error("plain http is not allowed", "use https, or allow http for this destination")
+            hint = "use https, or set allow_http both for the destination and in redrive.toml (in code, address_policy)"
+            raise _forbidden_error("plain http is not allowed", hint)
         if not is_port_allowed(self, target):
             raise _forbidden_error(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
         host = target.host
